@@ -35,7 +35,7 @@ mod weights;
 
 pub(crate) use admin::{MemberChange, new_token, voters};
 pub(crate) use changes::Accepted;
-pub(crate) use eligibility::idle_slots;
+pub(crate) use eligibility::{idle_slots, labels_text};
 pub(crate) use ensure::Ensured;
 pub(crate) use export::{Exported, TemporaryDownload};
 pub(crate) use fetch::FetchOptions;

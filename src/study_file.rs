@@ -24,6 +24,7 @@ pub(crate) mod field;
 #[doc(hidden)]
 pub mod fuzzing;
 mod json_tree;
+pub(crate) mod labels;
 mod lag;
 mod line_index;
 pub(crate) mod memory_size;
@@ -225,6 +226,9 @@ impl StudyFile {
             device: None,
             mixed_numerics: self.run.mixed_numerics,
             no_backups: !self.run.speculative,
+            preemptible: self.run.preemptible,
+            preempts_all: None,
+            selector: self.run.selector.clone(),
         }
     }
 

@@ -19,6 +19,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use wallaby_blobs::exchange::Exchange;
 use wallaby_blobs::{BlobStore, ScrubSettings, Scrubber};
+use wallaby_core::cluster::Housekeeping;
 use wallaby_core::cluster::StudyId;
 use wallaby_core::cluster::node::{NodeEvent, NodeProperties};
 use wallaby_core::engine::UnitAttempt;
@@ -42,6 +43,7 @@ pub(crate) struct ClusterSettings {
     pub(crate) peers: Peers,
     pub(crate) replicas: u32,
     pub(crate) is_archive: bool,
+    pub(crate) housekeeping: Housekeeping,
     /// The folders and S3 prefixes that this node may read shards from.
     pub(crate) data_roots: Arc<dyn ShardReader>,
     pub(crate) mirror: Option<Arc<MirrorAccess>>,
@@ -143,6 +145,7 @@ impl Assembly {
             numerics: self.args.numerics,
             replicas: cluster.map_or(1, |cluster| cluster.replicas),
             is_archive: cluster.is_some_and(|cluster| cluster.is_archive),
+            housekeeping: cluster.map(|cluster| cluster.housekeeping).unwrap_or_default(),
             journal,
             history,
             transport: Arc::clone(&self.args.mail),

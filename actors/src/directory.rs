@@ -29,6 +29,12 @@ pub(crate) mod keys {
     pub(crate) const STORED: &str = "stored";
     /// Present if it is the archive node.
     pub(crate) const ARCHIVE: &str = "archive";
+    /// Its labels, as a JSON object.
+    pub(crate) const LABELS: &str = "labels";
+    /// Present if it runs all users' code under its own account.
+    pub(crate) const SHARES_ACCOUNT: &str = "shares_account";
+    /// Its `cluster.clean_after`, in milliseconds.
+    pub(crate) const CLEAN_AFTER: &str = "clean_after";
     /// With how many voters it would bootstrap a cluster.
     pub(crate) const VOTERS: &str = "voters";
     /// The comma-separated ids of the voters, from the leader.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use wallaby_core::cluster::ClusterRecord;
+use wallaby_core::cluster::Housekeeping;
 use wallaby_core::encoding::encode;
 use wallaby_core::ids::{Digest, Term};
 use wallaby_journal::{Journal, JournalError};
@@ -30,6 +31,7 @@ pub(crate) struct LeaderTask {
     pub(crate) numerics: Digest,
     pub(crate) replicas: u32,
     pub(crate) is_archive: bool,
+    pub(crate) housekeeping: Housekeeping,
     pub(crate) journal: Journal,
     pub(crate) history: History,
     pub(crate) transport: Arc<dyn MessageTransport>,
@@ -116,6 +118,7 @@ impl LeaderTask {
             numerics: self.numerics,
             replicas: self.replicas,
             is_archive: self.is_archive,
+            housekeeping: self.housekeeping,
             journal: self.journal.clone(),
             history: self.history.clone(),
             transport: Arc::clone(&self.transport),

@@ -129,6 +129,7 @@ impl Node {
             numerics: args.numerics,
             capacity: args.capacity,
             blobs_a_letter: usize::MAX,
+            labels: Default::default(),
             device: None,
         };
         let notes = CrashMarkers::open(&args.running).map_err(died)?;

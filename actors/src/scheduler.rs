@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
+use wallaby_core::cluster::Housekeeping;
 use wallaby_core::cluster::event_log::{Author, EventKind};
 use wallaby_core::cluster::{
     ClusterEvent, Incarnation, Leader, LeaderCommand, Message, NodeMessage, Ticket,
@@ -54,6 +55,7 @@ pub(crate) struct SchedulerArgs {
     pub(crate) numerics: Digest,
     pub(crate) replicas: u32,
     pub(crate) is_archive: bool,
+    pub(crate) housekeeping: Housekeeping,
     pub(crate) journal: Journal,
     pub(crate) history: History,
     pub(crate) transport: Arc<dyn MessageTransport>,
@@ -103,6 +105,7 @@ impl Actor for Scheduler {
             numerics,
             replicas,
             is_archive,
+            housekeeping,
             journal,
             history,
             transport,
@@ -114,7 +117,8 @@ impl Actor for Scheduler {
         let mut leadership = journal.leadership();
         leadership.mark_changed();
         let (mut leader, name) = history.read(|catalog| {
-            let leader = Leader::new(catalog, term, numerics, replicas, now);
+            let mut leader = Leader::new(catalog, term, numerics, replicas, now);
+            leader.keep_house(housekeeping, catalog);
             (leader, catalog.node_name(node).unwrap_or_default().to_owned())
         });
         leader.find_origins_with(origins::find);

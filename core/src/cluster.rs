@@ -34,7 +34,7 @@ pub use bootstrap::{
 pub use catalog::{Catalog, CatalogEntry, CatalogError};
 pub use cause::StallCause;
 pub use coordinator::{
-    ClusterCommand, ClusterEvent, Coordinator, CopyPurpose, FindOrigins, Ticket,
+    ClusterCommand, ClusterEvent, Coordinator, CopyPurpose, FindOrigins, Housekeeping, Ticket,
     check_quorum_without, no_quorum_cause,
 };
 pub use leader::{Leader, LeaderCommand, TransferredBytes};

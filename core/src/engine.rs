@@ -34,6 +34,7 @@ mod mirrored;
 mod nodes;
 mod outbox;
 mod peers;
+mod preemption;
 mod priors;
 mod records;
 mod repeats;
@@ -61,6 +62,8 @@ pub use exclusions::QUARANTINE_MILLIS;
 pub use full_nodes::FULL_MILLIS;
 pub(crate) use mirrored::Mirrored;
 pub use mirrored::MirroredBlobs;
+pub use preemption::SlotWait;
+pub(crate) use preemption::Tenant;
 pub use results::{KILLS_MAX, PANICS_MAX, UNUSABLE_MAX};
 pub use running::LEASE_MILLIS_MAX;
 pub(crate) use stalls::DownloadStatus;
@@ -85,6 +88,7 @@ use exclusions::Exclusions;
 use full_nodes::FullNodes;
 use loaded::Loaded;
 use outbox::Outbox;
+use preemption::Preemption;
 use records::Records;
 use residents::Residents;
 use running::RunningUnits;
@@ -125,6 +129,7 @@ pub struct Engine {
     attempts: Attempts,
     running: RunningUnits,
     residents: Residents,
+    preemption: Preemption,
     loaded: Loaded,
     backups: Backups,
     confirmations: Confirmations,
@@ -152,6 +157,7 @@ impl Engine {
             checkpoints: Checkpoints::of(&study),
             best_copy: BestCopy::default(),
             residents: Residents::new(&study, now),
+            preemption: Preemption::new(now),
             loaded: Loaded::default(),
             wall_clock: WallClock::new(now),
             study,

@@ -164,6 +164,11 @@ impl Planner {
         self.slots.first_idle(node)
     }
 
+    /// How many trials wait for a slot.
+    pub(crate) fn ready_len(&self) -> usize {
+        self.ready.len()
+    }
+
     /// The lowest-numbered trial that waits for a slot.
     pub fn first_ready(&self) -> Option<TrialId> {
         self.ready.candidates().next().map(|candidate| candidate.trial)

@@ -188,6 +188,9 @@ pub struct History {
     /// Set for every training unit of a study with [`Rule::Visits`](crate::compat::Rule::Visits).
     #[n(8)]
     pub route: Option<Box<Route>>,
+    /// Another study needs the slot: the process gets SIGTERM as soon as that costs it no progress.
+    #[n(9)]
+    pub is_preempted: Option<bool>,
 }
 
 /// The other trials of a study, at one step.

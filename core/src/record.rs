@@ -262,6 +262,9 @@ pub enum Record {
     /// [`Search::without_curves`](crate::spec::Search::without_curves). Format 11.
     #[n(23)]
     PruningDropped,
+    /// The ended study no longer stores the checkpoints of the trials that it does not keep. Format 11.
+    #[n(24)]
+    StudyCleaned,
 }
 
 /// The definition of a study.

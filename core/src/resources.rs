@@ -1,6 +1,8 @@
-//! GPUs, CPUs and memory: what a trial requests, what a node has, and how many trials fit.
+//! GPUs, CPUs, memory and labels: what a trial requests, what a node has, and how many trials fit.
 
 use minicbor::{Decode, Encode};
+use std::collections::BTreeMap;
+use std::fmt;
 
 /// GPU shares are counted in thousandths.
 pub const WHOLE_GPU: u32 = 1000;
@@ -72,9 +74,64 @@ impl Capacity {
     }
 }
 
+/// A node's labels, by name.
+pub type Labels = BTreeMap<String, String>;
+
+/// The label with the models of a node's GPUs, separated by commas.
+pub const GPU_LABEL: &str = "gpu";
+
+/// For each label, the values of which a node must have one.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
+#[cbor(transparent)]
+pub struct Selector(pub BTreeMap<String, Vec<String>>);
+
+impl Selector {
+    /// A GPU model matches by whole words, and a trial may get any of a node's GPUs.
+    pub fn matches(&self, labels: &Labels) -> bool {
+        self.0.iter().all(|(name, wanted)| match labels.get(name) {
+            Some(models) if name == GPU_LABEL => {
+                models.split(',').all(|model| wanted.iter().any(|it| has_words(model, it)))
+            }
+            value => value.is_some_and(|value| wanted.contains(value)),
+        })
+    }
+}
+
+impl fmt::Display for Selector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let each = self.0.iter().map(|(name, wanted)| format!("{name}={}", wanted.join(" or ")));
+        f.write_str(&each.collect::<Vec<_>>().join(", "))
+    }
+}
+
+fn has_words(model: &str, wanted: &str) -> bool {
+    let words = |text: &str| -> Vec<String> {
+        let all = text.split(|it: char| !it.is_alphanumeric()).filter(|it| !it.is_empty());
+        all.map(str::to_lowercase).collect()
+    };
+    let (model, wanted) = (words(model), words(wanted));
+    !wanted.is_empty() && wanted.iter().all(|word| model.contains(word))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_selector_needs_one_value_of_each_label_and_whole_words_of_every_gpu() {
+        let matches = |name: &str, wanted: &[&str], value: &str| {
+            let wanted = wanted.iter().map(|it| it.to_string()).collect();
+            Selector([(name.to_owned(), wanted)].into()).matches(
+                &[("gpu", value), ("zone", value)].map(|(a, b)| (a.into(), b.into())).into(),
+            )
+        };
+        assert!(matches("gpu", &["a100 80GB"], "NVIDIA A100-SXM4-80GB"));
+        assert!(!matches("gpu", &["A10"], "NVIDIA A100-SXM4-80GB"));
+        assert!(!matches("gpu", &["A100"], "NVIDIA A100, Tesla T4"));
+        assert!(matches("gpu", &["A100", "T4"], "NVIDIA A100, Tesla T4"));
+        assert!(matches("zone", &["a", "b"], "b") && !matches("zone", &["a"], "a-1"));
+        assert!(!matches("rack", &["a"], "a"));
+    }
 
     fn gpus(milligpus: u32) -> Request {
         Request { milligpus: Some(milligpus), ..Request::default() }

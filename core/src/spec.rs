@@ -16,6 +16,7 @@ use crate::constraint::Constraint;
 use crate::models::Models;
 use crate::policy::Population;
 use crate::program::{Dynamic, ProgramSpec};
+use crate::resources::Selector;
 use crate::space::Space;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
@@ -102,6 +103,26 @@ pub struct Scheduling {
     /// Slow units get no backup attempts.
     #[n(2)]
     pub no_backups: bool,
+    /// Whether its processes give up their slots to other studies; `None` if only the operator decides that.
+    #[n(3)]
+    pub preemptible: Option<Preemptible>,
+    /// An operator has let it preempt studies that do not allow that themselves.
+    #[n(4)]
+    pub preempts_all: Option<bool>,
+    /// It runs only on nodes with these labels. Format 11.
+    #[n(5)]
+    pub selector: Option<Selector>,
+}
+
+/// Which of a study's processes may be stopped for another study.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub enum Preemptible {
+    /// Those of a program that was seen to resume, and young ones that have saved.
+    #[n(0)]
+    Observed,
+    /// All: the user has said that the program resumes.
+    #[n(1)]
+    Stated,
 }
 
 /// Ranks a trial by how it finishes. Completed trials then rank before those that were cut short.
@@ -214,6 +235,16 @@ impl Spec {
     /// The kind of device that its nodes must have, if any.
     pub fn device(&self) -> Option<&str> {
         self.scheduling.as_ref()?.device.as_deref()
+    }
+
+    /// The labels that its nodes must have, if any.
+    pub fn selector(&self) -> Option<&Selector> {
+        self.scheduling.as_ref()?.selector.as_ref()
+    }
+
+    /// Whether an operator has let it preempt any study whose program resumes.
+    pub fn preempts_all(&self) -> bool {
+        self.scheduling.as_ref().is_some_and(|scheduling| scheduling.preempts_all.is_some())
     }
 
     /// Whether slow units get backup attempts.

@@ -3,6 +3,7 @@
 
 mod advice;
 mod apply;
+mod cleaning;
 mod clock;
 mod deadline;
 mod ensemble;
@@ -120,6 +121,8 @@ pub struct Study {
     pub slot_time: SlotTime,
     /// Its code was seen to take all shards of a visit at once.
     pub(crate) takes_whole_visits: bool,
+    /// Whether its program continued from its saves, when it was last restarted with some.
+    pub(crate) resumes: Option<bool>,
     pub(crate) legs: Legs,
     /// Derived once, from its first records. No revision changes them.
     pub(crate) rules: Rules,
@@ -163,6 +166,7 @@ impl Study {
             starts: visits::starts(&creation.manifest),
             slot_time: SlotTime::default(),
             takes_whole_visits: false,
+            resumes: None,
             legs: Legs::default(),
             enqueued: creation.spec.search.first.iter().cloned().collect(),
             rules: Rules::of(&creation.spec),
@@ -330,6 +334,7 @@ impl Study {
                 .newest()
                 .and_then(|newest| donor.unwrap_or(trial).file_orders.get(&newest.state).cloned()),
             is_leaving: None,
+            is_preempted: None,
             peers: None,
             route: None,
             is_extended: trial

@@ -115,6 +115,8 @@ pub struct Trial {
     pub ranks_last: bool,
     /// Its program's folder at its last failure, until it completes.
     pub(crate) left_files: Option<Checkpoint>,
+    /// Its checkpoints were deleted after the study had ended.
+    pub(crate) is_cleaned: bool,
     /// The first epoch whose checkpoint has a save.
     first_save: Option<Epoch>,
     /// The [`EpochResult::source_line`] of the epoch that is to be validated.
@@ -190,6 +192,7 @@ impl Trial {
             awaits_exit: false,
             ranks_last: false,
             left_files: None,
+            is_cleaned: false,
             first_save: None,
             source_line: None,
             definition: None,
@@ -387,7 +390,7 @@ impl Trial {
         let has_failed = matches!(self.end, Some(TrialEnd::Failed(_)));
         let has_progress = !self.results.is_empty() || self.is_at_snapshot();
         let resumes = self.resumable && has_progress || self.resumes_from_left_files();
-        has_failed && self.from.is_none() && resumes
+        has_failed && self.from.is_none() && resumes && !self.is_cleaned
     }
 
     /// Runs a failed trial again.

@@ -6,6 +6,7 @@ use crate::error::Code;
 use crate::format::json;
 use crate::format::table::aligned;
 use crate::format::text::bytes_text;
+use crate::service::labels_text;
 use crate::system::version;
 use clap::Args;
 use wallaby_actors::cluster::api_types::{NodeInfo, Role};
@@ -49,6 +50,7 @@ fn table(nodes: &[NodeInfo]) -> String {
         "numerics",
         "version",
         "gpus",
+        "labels",
         "programs",
     ];
     let row = |node: &NodeInfo| {
@@ -66,6 +68,7 @@ fn table(nodes: &[NodeInfo]) -> String {
             node.numerics.chars().take(8).collect(),
             version::describe(&node.version, node.commit.as_deref()),
             node.gpus.map_or("-".to_owned(), |gpus| gpus.to_string()),
+            labels_text(node).unwrap_or_else(|| "-".to_owned()),
             node.programs.clone().unwrap_or_else(|| "-".to_owned()),
         ]
     };

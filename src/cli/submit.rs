@@ -37,6 +37,9 @@ pub(super) struct SubmitArgs {
     /// From 1 to 100: studies share the slots in proportion to their priorities [default: 10]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     priority: Option<u32>,
+    /// For operators: take its share even from studies without the edition, if their programs resume
+    #[arg(long)]
+    preempt: bool,
     /// Reuse the data of this cluster study instead of reading it again; the `data` sections must
     /// match
     #[arg(long, value_name = "STUDY")]
@@ -89,8 +92,13 @@ pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
             return Ok(Code::Done);
         }
     }
-    let options =
-        SubmitOptions { name, priority: args.priority, data_of: args.data_of.clone(), restores };
+    let options = SubmitOptions {
+        name,
+        priority: args.priority,
+        data_of: args.data_of.clone(),
+        restores,
+        preempts_all: args.preempt,
+    };
     let submitted = service.submit(file, options, progress_callback(), show_upload);
     update_line("");
     let submitted = submitted?;

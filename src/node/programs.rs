@@ -91,6 +91,11 @@ impl ProgramHost {
         }))
     }
 
+    /// Whether all users' code runs under the node's own account.
+    pub(super) fn shares_account(&self) -> bool {
+        self.user.is_none()
+    }
+
     /// Sets up a study that runs a program.
     pub(super) fn execution(
         &self,

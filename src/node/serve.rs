@@ -23,6 +23,7 @@ use wallaby_actors::cluster::api_types::NodeState;
 use wallaby_actors::cluster::node::{ClusterNode, ClusterNodeArgs, ClusterNodeError};
 use wallaby_actors::memory::granted;
 use wallaby_actors::trainer::quiet_panics_of_trainers;
+use wallaby_core::resources::GPU_LABEL;
 use wallaby_data::shards::cache::ShardCache;
 use wallaby_links::gossip::GossipError;
 use wallaby_links::port::PortError;
@@ -244,6 +245,12 @@ fn node_args(
         programs.remove_leftovers(&config.data);
     }
     let versions = programs.as_ref().map(|programs| programs.versions.clone());
+    let shares_account = programs.as_ref().is_some_and(ProgramHost::shares_account);
+    let mut labels = config.labels.clone();
+    let models = machine.as_ref().map_or_else(|| Gpus::discover().models(), |it| it.gpu_models());
+    if !models.is_empty() {
+        labels.entry(GPU_LABEL.to_owned()).or_insert(models.join(", "));
+    }
     let shards = ShardCache::new(config.data.join("shard-cache"), Some(config.data_roots.clone()));
     let site = ExecutionHost {
         shards: Arc::clone(&shards),
@@ -271,6 +278,9 @@ fn node_args(
         replace_after: config.replace_after,
         replicas: config.replicas,
         is_archive: config.archive,
+        housekeeping: config.housekeeping,
+        labels,
+        shares_account,
         slots,
         numerics,
         device,

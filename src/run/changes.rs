@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use wallaby_core::study::Study;
 
 /// Keys that do not affect results, and so may change at any time.
-const IGNORED_KEYS: [&str; 8] = [
+const IGNORED_KEYS: [&str; 9] = [
+    "run.preemptible",
     "run.slots",
     "run.device",
     "run.memory",

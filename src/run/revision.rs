@@ -150,7 +150,8 @@ impl Differences {
         )))
     }
 
-    /// The next revision of `study`: its definition, with the code and the revisable keys of `prepared`.
+    /// The next revision of `study`: its definition, with the code, the variables and the revisable keys of
+    /// `prepared`.
     pub(crate) fn revision(
         &self,
         study: &Study,
@@ -199,10 +200,12 @@ impl Differences {
             stated.extend(now.iter().filter(|key| is_revisable(key)).cloned());
         }
         let changed_keys = self.revisable.iter().map(|change| change.0.clone());
+        let changes_code =
+            |(key, ..): &Change| is_under(key, &CODE_KEYS) && !is_under(key, &["resources.labels"]);
         let revision = Revision {
             number: study.revision() + 1,
             changes_code: spec.workload().is_user_code()
-                && (!self.files.is_empty() || has_key_under(&CODE_KEYS)),
+                && (!self.files.is_empty() || self.revisable.iter().any(changes_code)),
             changes: self.files.iter().cloned().chain(changed_keys).collect(),
         };
         let fingerprint = stored.fingerprint;

@@ -1,10 +1,41 @@
 //! Warns the submitter of a study about nodes that will not run it, and says why.
 
 use crate::error::Error;
+use crate::format::text::truncated_list;
 use crate::study_file::StudyFile;
 use std::collections::BTreeMap;
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, Role, StudyInfo, StudyPhase};
 use wallaby_train::DeviceKind;
+
+/// The nodes that have the labels of `resources.labels`. Fails if none that trains has them.
+pub(super) fn selected_nodes(
+    file: &StudyFile,
+    nodes: Vec<NodeInfo>,
+) -> Result<Vec<NodeInfo>, Error> {
+    let Some(selector) = &file.run.selector else { return Ok(nodes) };
+    let workers = nodes.iter().filter(|node| node.slots > 0 && node.state != NodeState::Left);
+    if workers.clone().next().is_some()
+        && !workers.clone().any(|node| selector.matches(&node.labels))
+    {
+        let found = workers.map(|node| {
+            format!("{} has {}", node.name, labels_text(node).as_deref().unwrap_or("none"))
+        });
+        return Err(Error::Unfit(format!(
+            "resources.labels: no node has {selector}; {}. Select other labels, or start a node with these \
+             `node.labels`",
+            truncated_list(found)
+        )));
+    }
+    Ok(nodes.into_iter().filter(|node| selector.matches(&node.labels)).collect())
+}
+
+/// A node's labels for people, if it has any.
+pub(crate) fn labels_text(node: &NodeInfo) -> Option<String> {
+    node.labels
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .reduce(|all, next| format!("{all} {next}"))
+}
 
 /// The device that a study of built-in models requires of its nodes, if any. Fails if no node has
 /// it.

@@ -78,6 +78,8 @@ mod tests {
             memory: 0,
             programs: None,
             web: None,
+            labels: Default::default(),
+            shares_account: false,
             cpus: None,
             gpus: None,
             device: None,

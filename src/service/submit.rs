@@ -1,7 +1,7 @@
 //! Submits a study file to a cluster, after checking that its nodes can run it.
 
 use super::cluster_study::{require, with_snapshot};
-use super::eligibility::{check_nodes, free_bytes, idle_slots, live_slots};
+use super::eligibility::{check_nodes, free_bytes, idle_slots, live_slots, selected_nodes};
 use super::shards::trains;
 use super::submission::SubmissionOutcome;
 use super::{Service, Submission, UploadProgress};
@@ -47,6 +47,8 @@ pub(crate) struct SubmitOptions {
     pub(crate) data_of: Option<String>,
     /// The study of this name is known to be the same one, so only its data is compared.
     pub(crate) restores: bool,
+    /// It preempts even the studies that do not allow that.
+    pub(crate) preempts_all: bool,
 }
 
 impl Service {
@@ -62,6 +64,7 @@ impl Service {
         let client = self.client(Operation::BeginStudy)?;
         // Before the data is read, which takes longer than noticing that there is no cluster.
         let nodes = block_on(nodes_after_startup(client))?;
+        let nodes = selected_nodes(&file, nodes)?;
         if let Some(program) = file.program.as_ref()
             && self.caller.confinement().is_none()
         {
@@ -120,6 +123,10 @@ impl Service {
         if let Some(device) = device {
             prepared.creation.spec.scheduling.get_or_insert_default().device =
                 Some(device.to_string());
+        }
+        if options.preempts_all {
+            require(client, [Feature::Preemption])?;
+            prepared.creation.spec.scheduling.get_or_insert_default().preempts_all = Some(true);
         }
         prepared.creation.spec.search.fit_lag(live_slots(&nodes));
         let search = &mut prepared.creation.spec.search;

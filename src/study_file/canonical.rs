@@ -43,6 +43,7 @@ impl StudyFile {
         study.run.memory = None;
         study.run.tensorboard = false;
         study.run.webhook = None;
+        study.run.preemptible = None;
         Digest::of(to_json(&study).as_bytes())
     }
 }
@@ -200,6 +201,8 @@ struct RunDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     speculative: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    preemptible: Option<Json>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     memory: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     tensorboard: bool,
@@ -220,7 +223,10 @@ impl<'a> StudyDocument<'a> {
         let parameters = fixed.map(|(name, value)| (name.as_str(), json::value(value)));
         let seconds = |seconds: u64| format!("{seconds}s");
         let program = file.program.as_ref();
-        let [resources, code] = program.map(|program| program.canonical()).unwrap_or_default();
+        let [mut resources, code] = program.map(|program| program.canonical()).unwrap_or_default();
+        resources.extend(
+            file.run.selector.iter().map(|it| ("labels".to_owned(), serde_json::json!(it.0))),
+        );
         let mut search = SearchDocument::of(
             &file.search,
             &file.known,
@@ -263,6 +269,10 @@ impl<'a> StudyDocument<'a> {
                 order: enum_name(ORDERS, &file.run.order),
                 numerics: file.run.mixed_numerics.then_some("mixed"),
                 speculative: (!file.run.speculative).then_some(false),
+                preemptible: file.run.preemptible.map(|it| match it {
+                    spec::Preemptible::Observed => "auto".into(),
+                    spec::Preemptible::Stated => true.into(),
+                }),
                 memory: file.run.memory,
                 tensorboard: file.run.tensorboard,
                 webhook: file.run.webhook.clone(),

@@ -15,7 +15,7 @@ const NEWEST: i128 = 2027;
 /// A default: its dotted key, its value, and the studies that get it.
 type Default = (&'static str, &'static str, fn(&Table) -> bool);
 
-const DEFAULTS: [Default; 6] = [
+const DEFAULTS: [Default; 8] = [
     ("model.resumes", r#""latest""#, is_process_per_trial),
     ("budget.epochs", r#""any""#, is_process_per_trial),
     // A time limit is the budget of a study that has one.
@@ -28,6 +28,9 @@ const DEFAULTS: [Default; 6] = [
     ("data.validation_max", r#""1GB""#, |root| {
         has_files_without(root, &["partitions", "validation"])
     }),
+    // Only a user's own `model.resumes` says that the program loads its saves.
+    ("run.preemptible", "true", |root| is_process_per_trial(root) && has(root, "model", "resumes")),
+    ("run.preemptible", r#""auto""#, is_process_per_trial),
 ];
 
 fn has(root: &Table, section: &str, key: &str) -> bool {
@@ -83,10 +86,10 @@ pub(super) fn apply(root: &mut Table, report: &mut DiagnosticSink) -> Option<Str
 
 fn set_defaults(root: &mut Table) -> String {
     let mut set = Vec::new();
-    for (key, value, applies) in DEFAULTS {
+    for (key, value, applies) in DEFAULTS.map(|(key, value, applies)| (key, value, applies(root))) {
         let (section, name) = key.split_once('.').expect("a default has a dotted key");
         let is_in = |path: &[&str]| table_at(root, path).is_some_and(|it| it.contains_key(name));
-        if applies(root) && !is_in(&[section]) && !(section == "model" && is_in(SPACE)) {
+        if applies && !is_in(&[section]) && !(section == "model" && is_in(SPACE)) {
             set_default(root, key, value);
             set.push(format!("{key} = {value}"));
         }
@@ -136,7 +139,7 @@ mod tests {
         let edition = parse(&format!("edition = 2027\n{COMMAND}")).unwrap();
         let keys = COMMAND.replace(
             "[objective]",
-            "resumes = 'latest'\n[budget]\nepochs = 'any'\ntrainings = 20\n[objective]",
+            "resumes = 'latest'\n[budget]\nepochs = 'any'\ntrainings = 20\n[run]\npreemptible = 'auto'\n[objective]",
         );
         let keys = parse(&keys).unwrap();
         assert_eq!((edition.canonical(), &edition.stated), (keys.canonical(), &keys.stated));
@@ -148,7 +151,10 @@ mod tests {
         let study =
             parse(&format!("edition = 2027\n{COMMAND}[budget]\nepochs = 3\ntrials = 5")).unwrap();
         assert_eq!(study.budget.epochs, 3);
-        assert_eq!(study.edition.unwrap(), "edition 2027 sets model.resumes = \"latest\"");
+        assert_eq!(
+            study.edition.unwrap(),
+            "edition 2027 sets model.resumes = \"latest\", run.preemptible = \"auto\""
+        );
         let table = "data.path = 'a.csv'\nbudget.trials = 5";
         assert_eq!(
             parse(&format!("edition = 2027\n{table}")).unwrap().canonical(),

@@ -5,8 +5,9 @@ use super::field::{EnumNames, Field};
 use super::memory_size::memory_bytes;
 use super::section::Section;
 use super::sink::DiagnosticSink;
-use super::tree::Table;
-use wallaby_core::spec::PartitionOrder;
+use super::tree::{NodeValue, Table};
+use wallaby_core::resources::Selector;
+use wallaby_core::spec::{PartitionOrder, Preemptible};
 use wallaby_train::DeviceKind;
 
 const SLOTS_MAX: u32 = 1024;
@@ -39,6 +40,10 @@ pub struct RunSection {
     pub mixed_numerics: bool,
     /// Whether slow units get backup attempts on other nodes.
     pub speculative: bool,
+    /// Whether its processes give up their slots to other studies of a cluster.
+    pub preemptible: Option<Preemptible>,
+    /// `resources.labels`, which unlike the rest of its section applies to built-in models too.
+    pub selector: Option<Selector>,
     /// The memory budget in bytes; `None` for the system's limit.
     pub memory: Option<u64>,
     /// Whether to write TensorBoard event files.
@@ -65,6 +70,8 @@ pub(super) fn check(root: &Table, folder: &str, report: &mut DiagnosticSink) -> 
     RunSection {
         mixed_numerics: numerics.unwrap_or(false),
         speculative: speculative.unwrap_or(true),
+        preemptible: section.get("preemptible").and_then(|field| preemptible(&field, report)),
+        selector: super::labels::selector(root, report),
         slots: slots.and_then(|field| field.integer(1..=SLOTS_MAX, report)),
         device: device
             .and_then(|field| field.enum_value(DEVICES, report))
@@ -77,6 +84,17 @@ pub(super) fn check(root: &Table, folder: &str, report: &mut DiagnosticSink) -> 
         webhook,
         notice: section.get("notice").and_then(|field| field.enum_value(CLOUDS, report)),
         mirror: section.get("mirror").and_then(|field| field.mirror(folder.as_ref(), report)),
+    }
+}
+
+fn preemptible(field: &Field<'_>, report: &mut DiagnosticSink) -> Option<Preemptible> {
+    match &field.node.content {
+        NodeValue::Bool(is_allowed) => is_allowed.then_some(Preemptible::Stated),
+        NodeValue::Text(text) if text == "auto" => Some(Preemptible::Observed),
+        _ => {
+            field.reject("expected true, false or \"auto\"", report);
+            None
+        }
     }
 }
 

@@ -267,6 +267,7 @@ pub const SECTIONS: Sections = &[
             ),
             ("cpus", "CPU cores reserved per trial, and its number of threads"),
             ("memory", "Memory reserved per trial"),
+            ("labels", "The labels that a cluster's nodes must have, such as `{ gpu = \"A100\" }`"),
         ],
     ),
     (
@@ -301,6 +302,11 @@ pub const SECTIONS: Sections = &[
                 "numerics",
                 "`mixed` runs built-in models on all nodes of a cluster, whatever their CPU or GPU; \
                  results are then not bit-reproducible",
+            ),
+            (
+                "preemptible",
+                "Whether a command or function gives up a cluster's slots above its share: `true` if it \
+                 resumes, or \"auto\" to observe that; default: false, unless the edition sets it",
             ),
             (
                 "speculative",

@@ -35,16 +35,21 @@ async fn proxy(
             .map_err(|_| Problem::too_large(bytes_max))?;
     }
     let is_submission = request.uri().path() == "/v1/studies" && request.method() == Method::POST;
-    if is_submission
-        && !state.isolates_programs
-        && let Err(denied) = service.caller().authorize(Operation::SubmitUnisolatedCode)
-    {
+    if is_submission {
         let (parts, body) = request.into_parts();
         let invalid = |error: String| Error::Usage(format!("invalid study: {error}"));
         let body =
             to_bytes(body, BODY_BYTES_MAX).await.map_err(|error| invalid(error.to_string()))?;
         let creation: Creation = decode(&body).map_err(|error| invalid(error.to_string()))?;
-        if creation.spec.may_run_user_code() {
+        if creation.spec.preempts_all()
+            && let Err(denied) = service.caller().authorize(Operation::PreemptAnyStudy)
+        {
+            return Err(Error::Forbidden(format!("--preempt: {denied}")).into());
+        }
+        if creation.spec.may_run_user_code()
+            && !state.isolates_programs
+            && let Err(denied) = service.caller().authorize(Operation::SubmitUnisolatedCode)
+        {
             let why = "these nodes do not run user code under separate accounts";
             return Err(Error::Forbidden(format!("{why}: {denied}")).into());
         }

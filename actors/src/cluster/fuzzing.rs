@@ -34,6 +34,7 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         capacity: None,
         device: None,
         elapsed: None,
+        labels: None,
     };
     let copy = LeaderMessage::Copy {
         blob: digest,

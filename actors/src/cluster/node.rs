@@ -41,11 +41,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
 use wallaby_blobs::BlobError;
+use wallaby_core::cluster::Housekeeping;
 use wallaby_core::cluster::node::{NodeEvent, NodeProperties};
 use wallaby_core::cluster::{ClusterId, Incarnation};
 use wallaby_core::ids::{Digest, NodeId};
 use wallaby_core::memory::Shares;
-use wallaby_core::resources::Capacity;
+use wallaby_core::resources::{Capacity, Labels};
 use wallaby_journal::{Journal, JournalError};
 use wallaby_links::gossip::GossipError;
 use wallaby_links::port::{Port, PortError};
@@ -95,6 +96,12 @@ pub struct ClusterNodeArgs {
     pub replicas: u32,
     /// While it leads, it keeps a copy of every checkpoint that trials would continue from.
     pub is_archive: bool,
+    /// What it does to studies unasked while it leads.
+    pub housekeeping: Housekeeping,
+    /// What studies can select it by.
+    pub labels: Labels,
+    /// Whether it runs all users' code under its own account.
+    pub shares_account: bool,
     /// Units that run here at the same time.
     pub slots: u32,
     /// Its numerics class.
@@ -413,6 +420,7 @@ fn keeper(
             peers: links.peers.clone(),
             replicas: args.replicas,
             is_archive: args.is_archive,
+            housekeeping: args.housekeeping,
             data_roots: args.data_roots.clone(),
             mirror: links.api.mirror_access().cloned(),
         }),
@@ -492,6 +500,7 @@ fn worker_args(
         capacity: args.capacity,
         device: Some(args.device.clone()),
         blobs_a_letter: BLOBS_PER_MESSAGE,
+        labels: args.labels.clone(),
     };
     Ok(WorkerArgs {
         about: properties,

@@ -20,6 +20,8 @@ pub struct CatalogEntry {
     pub study: Study,
     /// When it was created.
     pub created: Timestamp,
+    /// The time of its last record, apart from its cleaning.
+    pub updated: Timestamp,
     /// Number of its records.
     pub records: u64,
     /// Its share of the slots is proportional to this.
@@ -81,6 +83,7 @@ impl Catalog {
                     let listed = CatalogEntry {
                         study,
                         created: entry.at,
+                        updated: entry.at,
                         records: 1,
                         priority: DEFAULT_PRIORITY,
                         wanted: DesiredState::Running,
@@ -101,6 +104,9 @@ impl Catalog {
                         contradiction,
                     })?;
                     listed.records += 1;
+                    if entry.record != Record::StudyCleaned {
+                        listed.updated = entry.at;
+                    }
                     let is_stopped = listed.study.phase != Phase::Running;
                     let stop = Some((discriminant(&listed.study.phase), listed.study.commits));
                     // A reopened study may end again at once in the same state. That is not a new

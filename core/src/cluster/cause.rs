@@ -1,7 +1,11 @@
 //! Explains why a study is stalled: what is missing, and how to fix it.
 
+use super::PRIORITIES;
+use crate::engine::SlotWait;
 use crate::ids::{Digest, TrialId};
+use crate::resources::Selector;
 use crate::unit::Unit;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// A reason why a study makes no progress.
@@ -60,6 +64,8 @@ pub enum StallCause {
         priority: u32,
         /// The other studies' names and priorities.
         others: Vec<(String, u32)>,
+        /// Why they keep their slots, each with the study's name.
+        waits: BTreeSet<(SlotWait, String)>,
     },
     /// A unit is repeatedly lost along with its trainer or node.
     UnitsLost {
@@ -76,6 +82,8 @@ pub enum StallCause {
         /// The typical duration of earlier units.
         usual_millis: u64,
     },
+    /// No live node has the labels that the study selects.
+    NoLabels { selector: Selector },
 }
 
 impl StallCause {
@@ -90,6 +98,7 @@ impl StallCause {
             StallCause::NoSpace { .. } => "no_space",
             StallCause::Quarantined { .. } => "quarantined",
             StallCause::NoResources => "no_resources",
+            StallCause::NoLabels { .. } => "no_labels",
             StallCause::NoFreeSlot { .. } => "no_free_slot",
             StallCause::UnitsLost { .. } => "units_lost",
             StallCause::SlowUnit { .. } => "slow_unit",
@@ -147,9 +156,26 @@ impl StallCause {
                  continues a paused study"
                     .to_owned()
             }
-            StallCause::NoFreeSlot { study, .. } => {
-                format!("`wallaby priority {study} N` gives it a larger share; or add a node")
+            StallCause::NoLabels { .. } => {
+                "start a node with these `node.labels`; `wallaby nodes` lists them".to_owned()
             }
+            StallCause::NoFreeSlot { study, priority, waits, .. } => match waits.first() {
+                Some((SlotWait::NextSave, _)) => "it starts after that save".to_owned(),
+                Some((SlotWait::NotAllowed, other)) => format!(
+                    "`wallaby pause {other}` frees its slots, and an operator's cluster.preempt_all lets \
+                     it be preempted; or add a node"
+                ),
+                Some((SlotWait::Unproven, other)) => format!(
+                    "if its program does resume, `wallaby pause {other}` frees its slots; or add a node"
+                ),
+                Some((SlotWait::CannotResume, _)) => {
+                    "it starts when one of those trials ends; or add a node".to_owned()
+                }
+                _ if priority < PRIORITIES.end() => {
+                    format!("`wallaby priority {study} N` gives it a larger share; or add a node")
+                }
+                _ => "it starts when its turn comes; or add a node".to_owned(),
+            },
             StallCause::UnitsLost { .. } => {
                 "check the node logs for why they exited; a model that is too large for their \
                  memory crashes them"
@@ -212,12 +238,17 @@ impl fmt::Display for StallCause {
             StallCause::NoSpace { nodes, said } => {
                 write!(f, "no space on {} ({said})", join_names(nodes, "and"))
             }
-            StallCause::NoFreeSlot { priority, others, .. } => {
+            StallCause::NoLabels { selector } => {
+                write!(f, "no live node has the labels {selector}")
+            }
+            StallCause::NoFreeSlot { priority, others, waits, .. } => {
                 let others =
                     others.iter().map(|(name, weight)| format!("{name} (priority {weight})"));
                 let others: Vec<String> = others.collect();
                 let others = join_names(&others, "and");
-                write!(f, "all slots are used by {others}; this study has priority {priority}")
+                write!(f, "all slots are used by {others}; this study has priority {priority}")?;
+                let mut listed = waits.iter().take(LISTED_NAMES_MAX);
+                listed.try_for_each(|(wait, other)| write!(f, "; {other} {}", wait_text(*wait)))
             }
             StallCause::UnitsLost { trial, losses } => {
                 write!(
@@ -232,6 +263,21 @@ impl fmt::Display for StallCause {
                 let usual = seconds(usual_millis);
                 write!(f, "{unit} has run on {node} for {elapsed:.0} s, others took {usual:.1} s")
             }
+        }
+    }
+}
+
+/// What follows the name of the study that keeps a slot.
+fn wait_text(wait: SlotWait) -> &'static str {
+    match wait {
+        SlotWait::NextSave => "is preempted at its next save",
+        SlotWait::Rest => "is preempted later, so that restarts take little of its time",
+        SlotWait::Unproven => "is not preempted, since its program has not been seen to resume",
+        SlotWait::CannotResume => {
+            "is not preempted, since its program cannot resume or has saved nothing"
+        }
+        SlotWait::NotAllowed => {
+            "is not preempted, since it has neither the edition nor run.preemptible"
         }
     }
 }

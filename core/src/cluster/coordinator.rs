@@ -5,6 +5,7 @@ mod best_copies;
 mod cached;
 mod causes;
 mod classes;
+mod cleaning;
 mod downloads;
 mod drain;
 mod engines;
@@ -21,6 +22,7 @@ mod in_place;
 mod inventory;
 mod managed_study;
 mod nodes;
+mod preemption;
 mod repair;
 mod replication;
 mod requests;
@@ -30,6 +32,7 @@ mod studies;
 
 pub use causes::no_quorum_cause;
 pub(super) use classes::CLASS_WAIT_MILLIS;
+pub use cleaning::Housekeeping;
 pub use downloads::FindOrigins;
 pub use drain::check_quorum_without;
 pub use events::{ClusterCommand, ClusterEvent, CopyPurpose, Ticket};
@@ -49,6 +52,7 @@ use crate::study::Study;
 use batches::Batches;
 use best_copies::HeldResults;
 use classes::Classes;
+use cleaning::Cleaning;
 use downloads::Downloads;
 use drain::Drains;
 use event_recorder::EventRecorder;
@@ -57,6 +61,7 @@ use full_disks::FullDisks;
 use garbage::GarbageCollector;
 use host::Hosts;
 use managed_study::ManagedStudy;
+use preemption::Preemptions;
 use repair::Repairs;
 use replication::Replication;
 use restores::Restores;
@@ -88,6 +93,8 @@ pub struct Coordinator {
     slots: BTreeMap<SlotId, StudyId>,
     /// Each study's recent slot usage, for fair sharing.
     usage: UsageTracker,
+    preemptions: Preemptions,
+    cleaning: Cleaning,
     classes: Classes,
 
     // The nodes.
@@ -143,6 +150,8 @@ impl Coordinator {
             batches: Batches::default(),
             event_recorder: EventRecorder::new(catalog.event_log(), now),
             usage: UsageTracker::new(now),
+            preemptions: Preemptions::default(),
+            cleaning: Cleaning::default(),
             commands: VecDeque::new(),
             violation: None,
         };
@@ -199,6 +208,7 @@ impl Coordinator {
                 self.batches.push(ClusterRecord::UserSet { name, user });
             }
             ClusterEvent::Removed(study) => self.remove_study(study),
+            ClusterEvent::Cleaned(study) => self.clean_study(study),
             ClusterEvent::MembersOrdered(order) => self.change_membership(order),
             ClusterEvent::Reserved(blobs) => self.reserve(blobs),
             ClusterEvent::Voting(voters) => self.log_voter_changes(voters),
@@ -237,6 +247,7 @@ impl Coordinator {
             self.fetch_backoff.next_deadline(),
             self.studies.live().filter_map(|(_, study)| study.bars.next_deadline()).min(),
             self.garbage.next_deadline(),
+            self.cleaning.next_deadline(),
             self.event_recorder.next_deadline(),
         ];
         engines.chain(deadlines.into_iter().flatten()).min()
@@ -348,6 +359,7 @@ impl Coordinator {
         self.repair();
         self.resume_if_space();
         self.retry_copies();
+        self.clean_due_studies();
         self.collect_garbage();
         self.log_due_entries();
     }

@@ -88,9 +88,12 @@ impl<C> Encode<C> for EventLogEntry {
     ) -> Result<(), encode::Error<W::Error>> {
         let Self { number, at, what, by, repeats } = self.clone();
         let (what, newer, newest, latest) = match (what.legacy_fallback(), &what) {
-            (Some(older), EventKind::MirrorChanged { .. } | EventKind::MirrorRestored { .. }) => {
-                (older, None, None, Some(what))
-            }
+            (
+                Some(older),
+                EventKind::MirrorChanged { .. }
+                | EventKind::MirrorRestored { .. }
+                | EventKind::StudyCleaned { .. },
+            ) => (older, None, None, Some(what)),
             (Some(older), EventKind::CopyCorrupt { .. }) => (older, None, Some(what), None),
             (Some(older), _) => (older, Some(what), None, None),
             (None, _) => (what, None, None, None),

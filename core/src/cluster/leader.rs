@@ -77,6 +77,11 @@ impl Leader {
         self.coordinator.await_last_units();
     }
 
+    /// See [`Coordinator::keep_house`].
+    pub fn keep_house(&mut self, settings: super::Housekeeping, catalog: &Catalog) {
+        self.coordinator.keep_house(settings, catalog);
+    }
+
     /// See [`Coordinator::load_like`].
     pub fn load_like(&mut self, catalog: &Catalog) {
         self.coordinator.load_like(catalog);
@@ -417,6 +422,7 @@ mod tests {
             capacity: None,
             device: None,
             elapsed: None,
+            labels: None,
         };
         let message = NodeMessage::Report { report: Box::new(report), more: false };
         leader.receive(now, &first, Term(1), message);
@@ -445,6 +451,7 @@ mod tests {
                 capacity: None,
                 device: None,
                 elapsed: None,
+                labels: None,
             });
             leader.receive(now, &from, Term(1), NodeMessage::Report { report, more: true });
             for &index in chunks {

@@ -5,7 +5,7 @@ use super::record::StudyId;
 use crate::encoding::{self, Format};
 use crate::engine::{Event, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, SlotId, Stamp, Term};
-use crate::resources::Capacity;
+use crate::resources::{Capacity, Labels};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -106,7 +106,7 @@ pub enum LeaderMessage {
     /// The drain is complete: exit.
     #[n(6)]
     Leave,
-    /// Let a unit save and end after its current partition. Only for a study whose units have routes.
+    /// Let a unit with a route save and end after its current partition, or preempt a process.
     #[n(7)]
     Shorten(#[n(0)] StudyId, #[n(1)] UnitAttempt),
 }
@@ -235,6 +235,10 @@ pub struct NodeReport {
     #[n(11)]
     #[serde(skip)]
     pub elapsed: Option<Vec<(StudyId, UnitAttempt, u64)>>,
+    /// `None` if it has none, as before protocol 14.
+    #[n(12)]
+    #[serde(skip)]
+    pub labels: Option<Labels>,
 }
 
 /// The checksum of a report's sorted list of blobs.

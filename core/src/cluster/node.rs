@@ -15,7 +15,7 @@ use super::record::StudyId;
 use crate::curve::CurvePart;
 use crate::engine::{Event, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, SlotId, Stamp, Term, Timestamp};
-use crate::resources::Capacity;
+use crate::resources::{Capacity, Labels};
 use crate::unit::Failure;
 use corrupt_copies::CorruptCopies;
 use slot::{QueuedUnit, Slot, UnitStatus};
@@ -39,6 +39,8 @@ pub struct NodeProperties {
     pub capacity: Option<Capacity>,
     /// The kind of its device, as in `run.device`; `None` in a local run, which has no choice.
     pub device: Option<String>,
+    /// What studies can select it by.
+    pub labels: Labels,
 }
 
 /// A completed blob transfer.
@@ -121,7 +123,7 @@ pub enum NodeCommand {
     Send(Incarnation, Message),
     /// The drain is complete: exit.
     Leave,
-    /// Let a slot's running unit save and end after its current partition.
+    /// Let a slot's running unit end at its next save, or after its current partition.
     Shorten(SlotId),
 }
 
@@ -264,7 +266,7 @@ impl Node {
                 let Some(slot) = self.slot(attempt.slot) else { return };
                 if slot.is_running(study, &attempt) {
                     self.commands.push_back(NodeCommand::Shorten(attempt.slot));
-                } else if slot.is_queued(study, &attempt) {
+                } else if slot.is_queued(study, &attempt) && !slot.preempt_queued() {
                     self.stop(now, study, attempt);
                 }
             }
@@ -417,6 +419,7 @@ impl Node {
             told: events,
             capacity: self.info.capacity,
             device: self.info.device.clone(),
+            labels: Some(self.info.labels.clone()).filter(|labels| !labels.is_empty()),
             elapsed: Some(elapsed).filter(|elapsed| !elapsed.is_empty()),
         };
         let more = parts.len() > 0;

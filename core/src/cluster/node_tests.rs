@@ -22,6 +22,7 @@ impl Script {
             slots: 2,
             numerics: Digest([7; 32]),
             blobs_a_letter: 2,
+            labels: Default::default(),
             capacity: None,
             device: None,
         };
@@ -194,6 +195,7 @@ fn report_is_chunked_and_includes_every_result() {
         capacity: None,
         device: None,
         elapsed: None,
+        labels: None,
     };
     let first = NodeMessage::Report { report: Box::new(report), more: true };
     let checksum = Some(Digest::of([[1; 32], [8; 32], [9; 32]].as_flattened()));

@@ -291,6 +291,7 @@ impl World {
             capacity: None,
             device: None,
             elapsed: None,
+            labels: None,
         })
     }
 }

@@ -73,6 +73,9 @@ features! {
     Promotion: 14, V11, "the auto policy without cohorts";
     CurveModel: 14, V11, "the model of learning curves";
     KnownOrder: 14, V11, "using search.known by its order";
+    Preemption: 14, V11, "preemption";
+    Labels: 14, V11, "resources.labels";
+    Cleaning: 14, V11, "cleaning a study";
 }
 
 impl Feature {
@@ -114,6 +117,12 @@ impl Feature {
             (Self::Companions, !spec.companions().is_empty()),
             (Self::AutoPolicy, matches!(search.policy, PolicyKind::Auto { .. })),
             (Self::Guess, search.guess.is_some()),
+            (Self::Labels, spec.selector().is_some()),
+            (
+                Self::Preemption,
+                spec.preempts_all()
+                    || spec.scheduling.as_ref().is_some_and(|it| it.preemptible.is_some()),
+            ),
             (Self::DynamicWarmStart, spec.dynamic().is_some() && !search.known.is_empty()),
             (Self::PartialEpochs, spec.partitions_per_epoch.is_some()),
             (Self::Solver, may_change(spec, "linear", "solver", &"gradient".into())),
@@ -184,6 +193,7 @@ impl Feature {
             | Record::EpochDecided { leg: Some(_), .. }
             | Record::SearchEnded
             | Record::PruningDropped => vec![Self::Promotion],
+            Record::StudyCleaned => vec![Self::Cleaning],
             _ => Vec::new(),
         }
     }

@@ -64,6 +64,11 @@ impl ActiveTrials {
         self.undecided.contains(&trial) || self.trials.get(&trial).is_some_and(is_pending)
     }
 
+    /// Whether a trial waits only for a record to become durable.
+    pub(super) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
     /// How many trials need a slot, or will as soon as a record is durable.
     pub(super) fn runnable_len(&self) -> usize {
         self.trials.len() - self.undecided.len()

@@ -52,7 +52,7 @@ impl Engine {
         let newest = trial.newest();
         let location = newest.and_then(|newest| self.checkpoints.locate(newest, &self.view));
         if let (Some(newest), None) = (newest, location) {
-            let until = Timestamp(self.now.0 + STALL_MILLIS_MAX);
+            let until = Timestamp(self.now.0 + if trial.is_cleaned { 0 } else { STALL_MILLIS_MAX });
             return self.active_trials.mark_missing(newest.node, id, until);
         }
         if self.residents.mark_ready(id) {
@@ -164,6 +164,9 @@ impl Engine {
             UnitStep::Train(_) if self.costs.is_warm(planned.slot) => UnitKind::Training,
             UnitStep::Train(_) => UnitKind::Cold,
         };
+        if kind == UnitKind::Cold {
+            self.note_new_process(planned.trial);
+        }
         let trial = self.study.trial(planned.trial).expect("the planner assigns known trials");
         let newest = trial.newest();
         let source = newest.and_then(|newest| self.checkpoints.locate(newest, &self.view));
@@ -178,6 +181,9 @@ impl Engine {
         let mut history = self.study.history(trial);
         if self.must_leave(trial, planned.slot) {
             history.get_or_insert_default().is_leaving = Some(true);
+        }
+        if self.preemption.is_asked(trial.id) {
+            history.get_or_insert_default().is_preempted = Some(true);
         }
         if planned.step != UnitStep::Validate
             && let Some(peers) = super::peers::peers_of(&self.study, trial)

@@ -187,6 +187,9 @@ impl Engine {
                 NodeStatus::Draining => !trial.resumable || self.saves_on_stop(trial),
                 NodeStatus::Full => false,
             });
+            // Without a save on SIGTERM, its last report is where it loses nothing.
+            let is_preempted = self.preemption.is_asked(id) && !self.saves_on_stop(trial);
+            let may_stay = may_stay && !(is_preempted && step != UnitStep::Validate);
             let may_stay =
                 may_stay && (step == UnitStep::Validate || !self.is_faster_elsewhere(trial, slot));
             if may_stay && self.view.has_slot(slot) && self.view.holds(slot.node, step) {

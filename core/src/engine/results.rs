@@ -411,6 +411,7 @@ impl Engine {
             self.active_trials.remove(trial);
             self.dequeue_trial(trial);
             self.costs.forget(trial);
+            self.preemption.forget(trial);
         }
     }
 }

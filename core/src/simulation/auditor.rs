@@ -1,6 +1,7 @@
 //! Checks safety invariants at every step of the simulation: on each command of a leader, and on
 //! its effects.
 
+use super::study::StudyPlan;
 use super::world::World;
 use crate::cluster::{Catalog, Coordinator, LeaderCommand, LeaderMessage, Message, StudyId};
 use crate::ids::{Digest, SlotId, Term, TrialId};
@@ -20,9 +21,16 @@ impl World {
         let violation = match order {
             LeaderMessage::Report
             | LeaderMessage::Stop(..)
-            | LeaderMessage::Shorten(..)
             | LeaderMessage::Drain
             | LeaderMessage::Leave => None,
+            LeaderMessage::Shorten(study, attempt) => {
+                let is_allowed = |it: &StudyPlan| {
+                    it.preemptible.is_some() || self.scenario.housekeeping.preempts_all
+                };
+                let plan = self.plan_of(*study).filter(|it| it.program.is_some());
+                plan.is_some_and(|it| it.snapshots == 0 || !is_allowed(it))
+                    .then(|| format!("{study} {} is preempted, and must not be", attempt.unit))
+            }
             LeaderMessage::Start { study, start, sources, .. } => {
                 let attempt = &start.attempt;
                 let manifest = coordinator.studies().find(|(id, _)| id == study);
@@ -34,7 +42,13 @@ impl World {
                 let node = attempt.slot.node;
                 let holds =
                     data.is_some_and(|blob| coordinator.holders(&blob.digest).contains(&node));
-                if !holds {
+                let is_odd = self.machines.iter().any(|it| it.id == node && it.index % 2 == 1);
+                if is_odd && self.plan_of(*study).is_some_and(|it| it.selects_zone) {
+                    Some(format!(
+                        "{study} {} starts on {node}, which lacks its label",
+                        attempt.unit
+                    ))
+                } else if !holds {
                     Some(format!("{study} {} starts on {node}, which lacks its data", attempt.unit))
                 } else if let Some(state) = &attempt.input {
                     let holders = coordinator.holders(state);

@@ -33,6 +33,7 @@ impl LeaderProcess {
             replicas,
             world.now,
         );
+        leader.keep_house(world.scenario.housekeeping, catalog);
         if world.scenario.maintenance.has_archive && machine_index == 0 {
             leader.archive_on(world.machines[machine_index].id);
         }

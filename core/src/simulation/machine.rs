@@ -14,6 +14,9 @@ use std::sync::Arc;
 /// The numerics class of most machines.
 pub(super) const CLASS: Digest = Digest([7; 32]);
 
+/// The label that tells even machines from odd ones.
+pub(super) const ZONE: &str = "zone";
+
 /// Small, so that reports are split into several messages.
 const BLOBS_PER_MESSAGE: usize = 10;
 
@@ -126,6 +129,7 @@ impl Machine {
             slots: self.slots,
             numerics,
             device: None,
+            labels: [(ZONE.to_owned(), (self.index % 2).to_string())].into(),
             blobs_a_letter: BLOBS_PER_MESSAGE,
             capacity: Some(Capacity::new(2, 4, 1 << 30, None)),
         };

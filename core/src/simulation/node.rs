@@ -3,6 +3,7 @@
 use super::checkpoints::{next_snapshot, origin, output, snapshot_number, train_onward};
 use super::heterogeneity::BROKEN;
 use super::machine::Job;
+use super::situations::Situation;
 use super::transfers::Waiter;
 use super::world::{SimulationEvent, World};
 use crate::cluster::StudyId;
@@ -83,6 +84,7 @@ impl World {
             NodeCommand::Shorten(slot) => {
                 if let Some(job) = machine.jobs.get_mut(&slot) {
                     job.onward.iter_mut().for_each(Vec::clear);
+                    job.start.history.get_or_insert_default().is_preempted = Some(true);
                 }
             }
             NodeCommand::Vacate(slot) => drop(machine.processes.remove(&slot)),
@@ -233,7 +235,8 @@ impl World {
         millis: u64,
     ) -> Result<UnitOutput, Failure> {
         let (study, attempt) = (job.study, &job.start.attempt);
-        let is_leaving = job.start.history.as_ref().is_some_and(|it| it.is_leaving.is_some());
+        let history = job.start.history.clone().unwrap_or_default();
+        let is_leaving = history.is_leaving.or(history.is_preempted).is_some();
         if let Some(failure) = self.missing_input(machine_index, study, attempt) {
             if matches!(failure, Failure::DataUnusable(_)) {
                 self.stats.bare += 1;
@@ -285,6 +288,9 @@ impl World {
             let repeated_epochs =
                 if restarts && plan.snapshots == 0 { unit.epoch.0 - 1 } else { 0 };
             self.stats.repeated_epochs += u64::from(repeated_epochs);
+            if history.is_preempted.is_some() && trains {
+                self.stats.situations |= 1 << Situation::Preempted as u32;
+            }
             let holds_slot = (continues || restarts) && !(is_leaving && trains);
             machine.processes.extend(holds_slot.then_some((attempt.slot, (study, unit.trial))));
             output.program = Some(Box::new(ProgramOutput {
@@ -292,6 +298,7 @@ impl World {
                 repeated_epochs,
                 resumable: plan.snapshots > 0,
                 is_snapshot: is_snapshot.then_some(true),
+                has_saves: (plan.snapshots > 0 && plan.preemptible.is_some()).then_some(true),
                 ..ProgramOutput::default()
             }));
         }

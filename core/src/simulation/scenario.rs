@@ -3,7 +3,9 @@
 use super::heterogeneity::Heterogeneity;
 use super::maintenance::Maintenance;
 use super::study::StudyPlan;
+use crate::cluster::Housekeeping;
 use crate::random::Random;
+use crate::spec::Preemptible;
 
 /// A machine of the cluster.
 #[derive(Debug, Clone, PartialEq)]
@@ -57,11 +59,29 @@ pub struct Scenario {
     /// How its machines and links differ.
     pub unequal: Heterogeneity,
     pub maintenance: Maintenance,
+    /// The operator's settings. With a retention, users also clean studies themselves.
+    pub housekeeping: Housekeeping,
 }
 
 impl Scenario {
     /// The random scenario of a seed.
     pub fn draw(seed: u64) -> Self {
+        let mut scenario = Self::draw_without_sharing(seed);
+        let mut random = Random::new(seed ^ 0x54a2_e000_0000_0006);
+        scenario.housekeeping = Housekeeping {
+            preempts_all: random.bernoulli(0.3),
+            clean_after_millis: random.bernoulli(0.3).then(|| random.pick(&[1, 5_000, 100_000])),
+        };
+        for study in scenario.studies.iter_mut() {
+            study.preemptible =
+                random.pick(&[None, Some(Preemptible::Observed), Some(Preemptible::Stated)]);
+            study.selects_zone = random.bernoulli(0.15);
+        }
+        scenario
+    }
+
+    /// Like [`Scenario::draw`], without preemption, retention and labels.
+    fn draw_without_sharing(seed: u64) -> Self {
         let mut scenario = Self::draw_without_snapshots(seed);
         let mut random = Random::new(seed ^ 0x5a7e_0000_0000_0005);
         for study in scenario.studies.iter_mut() {
@@ -152,6 +172,7 @@ impl Scenario {
             look_millis: random.pick(&[250, 500, 1000]),
             unequal: Heterogeneity::default(),
             maintenance: Maintenance::default(),
+            housekeeping: Housekeeping::default(),
             machines,
             studies,
         }

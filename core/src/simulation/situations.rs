@@ -27,6 +27,8 @@ pub enum Situation {
     SteeredAfterEviction,
     SteeredToReleasedBest,
     SurvivedFourLosses,
+    Cleaned,
+    Preempted,
 }
 
 use Situation::*;
@@ -100,6 +102,10 @@ impl World {
             ),
             Record::TrialRolledBack { trial, .. } => {
                 (DonorRolledBack, study.trial(*trial).is_some_and(|it| !it.pinned.is_empty()))
+            }
+            Record::StudyCleaned => {
+                self.evicted.extend(study.cleanable().into_keys());
+                (Cleaned, true)
             }
             Record::TrialSteered { .. } => (SteeredAfterEviction, !self.evicted.is_empty()),
             Record::TrialEnded { trial, .. } => {

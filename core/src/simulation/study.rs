@@ -1,14 +1,17 @@
 //! A simulated study: its size, its failure rates and its submission time.
 
+use super::machine::ZONE;
 use crate::cluster::{DEFAULT_PRIORITY, PRIORITIES};
 use crate::compat::Rules;
 use crate::ids::{Digest, TrialId};
 use crate::program::{ProgramSpec, RESUMES, Resume};
 use crate::random::Random;
 use crate::record::{Blob, Creation, Manifest};
-use crate::resources::Request;
+use crate::resources::{Request, Selector};
 use crate::space::{Domain, Scale, Space};
-use crate::spec::{Explore, Inputs, PartitionOrder, PolicyKind, Promotion, Spec};
+use crate::spec::{
+    Explore, Inputs, PartitionOrder, PolicyKind, Preemptible, Promotion, Scheduling, Spec,
+};
 
 /// A study that a simulated user will submit.
 #[derive(Debug, Clone, PartialEq)]
@@ -63,6 +66,10 @@ pub struct StudyPlan {
     pub shuffles: bool,
     /// Whether a unit trains on several partitions of its node, unless its trials hold their slots.
     pub visits: bool,
+    /// Whether its processes give up their slots.
+    pub preemptible: Option<Preemptible>,
+    /// Whether it runs only on the machines with even numbers.
+    pub selects_zone: bool,
 }
 
 impl StudyPlan {
@@ -110,6 +117,8 @@ impl StudyPlan {
             promotion: None,
             shuffles: false,
             visits: false,
+            preemptible: None,
+            selects_zone: false,
         }
     }
 
@@ -243,6 +252,11 @@ impl StudyPlan {
         }
         spec.trains_in_visits = (self.visits && self.program.is_none()).then_some(true);
         spec.keep = self.program.map(|_| 2);
+        let selector =
+            self.selects_zone.then(|| Selector([(ZONE.to_owned(), vec!["0".to_owned()])].into()));
+        let scheduling =
+            Scheduling { preemptible: self.preemptible, selector, ..Scheduling::default() };
+        spec.scheduling = Some(scheduling).filter(|it| *it != Scheduling::default());
         let fingerprint = Digest::of(name.as_bytes());
         let validation = blob("validation");
         let manifest = Manifest {

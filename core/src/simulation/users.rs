@@ -179,7 +179,7 @@ impl World {
         }
     }
 
-    /// Removes ended studies at random.
+    /// Removes or cleans ended studies at random.
     fn remove_ended_studies(&mut self) {
         if self.idle_since.is_some() {
             return;
@@ -192,6 +192,10 @@ impl World {
         for study in ended {
             if self.rng.bernoulli(0.02) {
                 self.send_to_leader(self.term, ClusterEvent::Removed(study));
+            } else if self.scenario.housekeeping.clean_after_millis.is_some()
+                && self.rng.bernoulli(0.1)
+            {
+                self.send_to_leader(self.term, ClusterEvent::Cleaned(study));
             }
         }
     }

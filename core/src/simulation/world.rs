@@ -13,7 +13,6 @@ use crate::cluster::{
 use crate::engine::Event;
 use crate::ids::{Digest, Fence, NodeId, SlotId, Term, Timestamp};
 use crate::record::{Creation, JournalEntry};
-use crate::spec::Scheduling;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A simulation that takes more steps than this is considered stuck.
@@ -119,8 +118,7 @@ impl World {
         let mut creations: Vec<Creation> =
             studies.map(|(plan_index, plan)| plan.creation(plan_index)).collect();
         for creation in creations.iter_mut().filter(|_| scenario.unequal.mixed_numerics) {
-            creation.spec.scheduling =
-                Some(Scheduling { mixed_numerics: true, ..Scheduling::default() });
+            creation.spec.scheduling.get_or_insert_default().mixed_numerics = true;
         }
         let mut world = Self {
             seed,

@@ -58,7 +58,11 @@ impl Study {
     /// # Errors
     /// A record that contradicts those before it; the study is then unchanged.
     pub fn apply(&mut self, entry: &JournalEntry) -> Result<(), Contradiction> {
-        assert!(!self.is_unloaded(), "an unloaded study is replayed before it changes");
+        let needs_metrics = entry.record != Record::StudyCleaned;
+        assert!(
+            !(needs_metrics && self.is_unloaded()),
+            "an unloaded study is replayed before it changes"
+        );
         let is_allowed_after_end = matches!(
             entry.record,
             Record::TermBegan { .. }
@@ -68,6 +72,7 @@ impl Study {
                 | Record::TrialSteered { .. }
                 | Record::StudyRevised(_)
                 | Record::CallerNoted(_)
+                | Record::StudyCleaned
         );
         if matches!(self.phase, Phase::Ended(_)) && !is_allowed_after_end {
             return Err(Contradiction::Ended);
@@ -165,7 +170,12 @@ impl Study {
                 self.fails_always = self.has_only_one_error();
             }
             Record::TrialRetried { trial } => self.retry(*trial)?,
-            Record::StudyRevised(revised) => self.revise(revised)?,
+            Record::StudyRevised(revised) => {
+                self.revise(revised)?;
+                self.resumes
+                    .take_if(|_| revised.revision.as_ref().is_some_and(|it| it.changes_code));
+            }
+            Record::StudyCleaned => self.clean(),
             Record::TrialRevised { trial, fence } => self.revise_trial(*trial, *fence)?,
             Record::SearchChanged(search) => self.change_search(search),
             Record::TrialAnnotated { trial, annotations } => {
@@ -335,6 +345,9 @@ impl Study {
         let skipped = self.skipped_by(trial, commit);
         self.takes_whole_visits |= commit.output.visit().is_some_and(|visit| visit.is_whole);
         let trial = &mut self.trials[id.0 as usize];
+        let has_resumed = commit.output.program.as_ref().and_then(|it| it.has_resumed);
+        self.resumes = has_resumed.filter(|_| trial.has_saved()).or(self.resumes);
+        trial.is_cleaned = false;
         let spec = &self.creation.spec;
         let objective = &spec.objective;
         trial.commit(commit, &skipped, spec, loss_breaks_ties);
@@ -401,6 +414,7 @@ impl Study {
         self.repeated_epochs += undone as u64;
         self.remove_standings(id, epoch);
         self.trials[id.0 as usize].roll_back(target);
+        self.trials[id.0 as usize].is_cleaned = false;
         Ok(())
     }
 

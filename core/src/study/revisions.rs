@@ -259,6 +259,9 @@ impl Spec {
         let mut spec = self.clone();
         spec.models = revised.models.clone();
         spec.program = revised.program.clone();
+        if self.selector() != revised.selector() {
+            spec.scheduling.get_or_insert_default().selector = revised.selector().cloned();
+        }
         // A dynamic space is what the trials have asked for.
         if self.dynamic().is_none() {
             spec.search.space = revised.search.space.clone();

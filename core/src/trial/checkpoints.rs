@@ -115,6 +115,7 @@ impl Trial {
     pub fn keeps_newest(&self) -> bool {
         match self.end {
             None => false,
+            Some(_) if self.is_cleaned => false,
             Some(TrialEnd::Completed | TrialEnd::OutOfBudget) => true,
             Some(_) => {
                 self.is_stopped_by_user || self.resumes_on_retry() || self.kept_best.is_some()

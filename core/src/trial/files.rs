@@ -24,7 +24,13 @@ impl Trial {
 
     /// Whether its program has saved files that are no longer stored, since it was not a top trial.
     pub fn has_released_files(&self) -> bool {
-        self.first_save.is_some() && self.end == Some(TrialEnd::Stopped) && !self.keeps_newest()
+        let is_released = self.end == Some(TrialEnd::Stopped) || self.is_cleaned;
+        self.has_saved() && is_released && !self.keeps_newest()
+    }
+
+    /// Whether a checkpoint of its program has had files other than logs.
+    pub(crate) fn has_saved(&self) -> bool {
+        self.first_save.is_some()
     }
 
     /// Whether its program has saved files, but none by the epoch that ranks it.

@@ -23,6 +23,8 @@ fn three_hundred_simulations_violate_no_invariant() {
     assert!(sum(|o| o.moved) > 5_000 && sum(|o| o.released) > 5_000);
     assert!(sum(|o| o.deleted) > 10 && sum(|o| o.abandoned) > 10);
     assert!(sum(|o| o.vanished) > 50 && sum(|o| o.replaced) > 50);
+    assert!(sum(|o| o.has_met(Situation::Cleaned).into()) > 20);
+    assert!(sum(|o| o.has_met(Situation::Preempted).into()) > 0);
 }
 
 /// Four single-slot nodes, one study whose units take 6 s, and no faults.
@@ -37,6 +39,8 @@ fn fault_free(trials: u32, epochs: u32) -> Scenario {
         promotion: None,
         shuffles: false,
         visits: false,
+        preemptible: None,
+        selects_zone: false,
         repeats: None,
         partitions_per_epoch: None,
         steerings: 0,

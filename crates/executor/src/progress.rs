@@ -46,7 +46,7 @@ impl Progress {
         self.heartbeats.fetch_add(1, Relaxed);
     }
 
-    /// Asks the unit to save and end after its current partition.
+    /// Asks the unit to end at its next save, or after its current partition.
     pub fn shorten(&self) {
         self.is_shortened.store(true, Relaxed);
     }

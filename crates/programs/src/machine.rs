@@ -52,6 +52,8 @@ pub struct Machine {
     terminating: Arc<AtomicBool>,
     /// By study.
     health: Mutex<BTreeMap<u64, GpuHealth>>,
+    /// The studies whose programs handle SIGTERM, but were seen not to save on it.
+    pub(crate) without_last_save: Mutex<BTreeSet<u64>>,
     pub(crate) residents: Mutex<BTreeMap<u32, (Instant, TrialProcess)>>,
     pub(crate) workers: Mutex<Vec<(Instant, CodeKey, Worker)>>,
     pub(crate) fork_servers: Mutex<BTreeMap<ImportKey, Arc<ForkServer>>>,
@@ -121,6 +123,7 @@ impl Machine {
             terminating: Arc::default(),
             health: Mutex::default(),
             residents: Mutex::default(),
+            without_last_save: Mutex::default(),
             workers: Mutex::default(),
             fork_servers: Mutex::default(),
             watched: WatchedDirectories::default(),
@@ -140,6 +143,11 @@ impl Machine {
     /// Its total resources.
     pub fn capacity(&self) -> Capacity {
         self.capacity
+    }
+
+    /// See [`Gpus::models`].
+    pub fn gpu_models(&self) -> Vec<String> {
+        self.gpus.models()
     }
 
     /// To be set by the SIGTERM handler. From then on no exit of a trial counts.

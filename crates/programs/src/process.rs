@@ -245,6 +245,22 @@ impl Process {
         (!lingers).then_some(status)
     }
 
+    /// Whether the process that trains, which is taken to be the largest, has a handler of SIGTERM. Among small
+    /// ones, such as a shell and its commands, any counts.
+    pub(crate) fn handles_sigterm(&mut self) -> bool {
+        const SMALL_KILOBYTES: u64 = 4_096;
+        let describe = |id| {
+            let (kilobytes, caught) = procfs::size_and_caught_signals(id)?;
+            Some((kilobytes.max(SMALL_KILOBYTES), caught >> (Signal::TERM.as_raw() - 1) & 1 == 1))
+        };
+        self.tree
+            .members()
+            .iter()
+            .filter_map(|it| describe(it.id))
+            .max()
+            .is_some_and(|(_, handles)| handles)
+    }
+
     pub(crate) fn has_got_sigterm(&self) -> bool {
         let number = Signal::TERM.as_raw();
         self.exit.is_some_and(|(status, _)| {

@@ -6,6 +6,7 @@ pub(crate) mod annotations;
 mod capture;
 mod ending;
 mod events;
+mod preemption;
 mod start;
 mod storage;
 
@@ -21,6 +22,7 @@ use crate::reports::Reports;
 use crate::shared_files::TrialWrites;
 use crate::{Error, Hosting, Job, locked};
 use annotations::Annotator;
+use preemption::Preemption;
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -184,6 +186,7 @@ pub(crate) struct TrialProcess {
     scoring: Scoring,
     /// Set if it resumes from its latest save.
     detector: Option<SaveDetector>,
+    preemption: Preemption,
     grace: Option<Grace>,
     /// The folder when it got SIGTERM.
     at_signal: Listing,

@@ -29,6 +29,16 @@ pub(super) const SECTIONS: Sections = &[
                 "After this long without a quorum, such as 30s, the surviving nodes continue from \
                  the mirror, and lose what it lacks; default: never",
             ),
+            (
+                "preempt_all",
+                "true lets studies without the edition be preempted too, if their programs resume; \
+                 default: false",
+            ),
+            (
+                "clean_after",
+                "This long after a study has ended, such as 7d, the checkpoints that it does not keep \
+                 are deleted; default: never",
+            ),
         ],
     ),
     (
@@ -115,6 +125,11 @@ pub(super) const SECTIONS: Sections = &[
                 "notice",
                 "The cloud whose preemption notice makes the node hand over, as SIGTERM does: ec2, \
                  azure or gce; default: none",
+            ),
+            (
+                "labels",
+                "Labels that resources.labels can select, such as zone=a,tier=spot; default: gpu, with \
+                 the model of its GPUs",
             ),
             ("cpus", "The CPU cores that its trials share; default: all that it may use"),
             (

@@ -7,6 +7,7 @@ use crate::study_file::Diagnostics;
 use crate::study_file::budget_section::duration;
 use crate::study_file::cloud::{CLOUDS, Cloud};
 use crate::study_file::field::Field;
+use crate::study_file::labels;
 use crate::study_file::memory_size::memory_bytes;
 use crate::study_file::run_section::DEVICES;
 use crate::study_file::section::{Section, reject_unknown_sections};
@@ -14,7 +15,8 @@ use crate::study_file::sink::DiagnosticSink;
 use crate::study_file::tree::{NodeValue, TreeNode};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use wallaby_core::cluster::is_valid_voter_count;
+use wallaby_core::cluster::{Housekeeping, is_valid_voter_count};
+use wallaby_core::resources::Labels;
 use wallaby_train::DeviceKind;
 
 const REPLICAS_MAX: u32 = 16;
@@ -77,6 +79,9 @@ pub(crate) struct NodeConfig {
     pub(crate) cpus: Option<u32>,
     /// Whether this is an archive node, whose folder outlasts those of all other nodes.
     pub(crate) archive: bool,
+    pub(crate) housekeeping: Housekeeping,
+    /// Besides the model of its GPUs.
+    pub(crate) labels: Labels,
 }
 
 impl NodeConfig {
@@ -132,6 +137,13 @@ impl NodeConfig {
             }
             duration(&field, &mut report)
         });
+        let clean_after =
+            section.get("clean_after").and_then(|field| duration(&field, &mut report));
+        let housekeeping = Housekeeping {
+            preempts_all: section.get("preempt_all").and_then(|it| it.boolean(&mut report))
+                == Some(true),
+            clean_after_millis: clean_after.map(|seconds| seconds.saturating_mul(1000)),
+        };
         let replicas = section.get("replicas");
         let replicas = replicas.and_then(|field| field.integer(1..=REPLICAS_MAX, &mut report));
         let section = Section::of(&root, "node", &mut report);
@@ -171,6 +183,11 @@ impl NodeConfig {
         let config = Self {
             cluster,
             voters: voters.unwrap_or(DEFAULT_VOTERS),
+            housekeeping,
+            labels: section
+                .get("labels")
+                .map(|it| labels::of_node(&it, &mut report))
+                .unwrap_or_default(),
             recover_after: recover_after.map(Duration::from_secs),
             notice: section.get("notice").and_then(|field| field.enum_value(CLOUDS, &mut report)),
             replace_after: Duration::from_secs(

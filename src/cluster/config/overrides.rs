@@ -95,7 +95,7 @@ impl ConfigOverrides {
 fn node(key: &str, origin: Origin, text: &str) -> TreeNode {
     let part = |text: &str| TreeNode { origin, content: NodeValue::Text(text.trim().to_owned()) };
     let content = match (key, text.trim().parse()) {
-        ("archive", _) if matches!(text.trim(), "true" | "false") => {
+        ("archive" | "preempt_all", _) if matches!(text.trim(), "true" | "false") => {
             NodeValue::Bool(text.trim() == "true")
         }
         ("cpus" | "replicas" | "slots" | "user" | "voters", Ok(number)) => NodeValue::Int(number),
@@ -103,7 +103,7 @@ fn node(key: &str, origin: Origin, text: &str) -> TreeNode {
             NodeValue::List(text.split(',').map(|id| node("user", origin, id)).collect())
         }
         ("voters", _) if text.trim() == "auto" => return part(text),
-        ("data_roots" | "env" | "seeds" | "voters", _) => {
+        ("data_roots" | "env" | "labels" | "seeds" | "voters", _) => {
             NodeValue::List(text.split(',').map(part).collect())
         }
         _ => NodeValue::Text(text.to_owned()),

@@ -123,6 +123,8 @@ fn info(listing: &DirectoryEntry, leader: Option<NodeId>, connectivity: &Connect
         cpus: listing.number(keys::CPUS),
         programs: listing.value(keys::PROGRAMS).map(str::to_owned),
         web: listing.value(keys::WEB).map(str::to_owned),
+        labels: serde_json::from_str(&text(keys::LABELS)).unwrap_or_default(),
+        shares_account: listing.value(keys::SHARES_ACCOUNT).is_some(),
         problems: match listing.id() {
             Some(id) if is_online => connectivity.problems(id, leader),
             _ => Vec::new(),

@@ -130,6 +130,7 @@ operations! {
     }
     SubmitUnisolatedCode, Some(Admin),
     "Submits code to nodes that run it as their own user, so that it can read the secret" {}
+    PreemptAnyStudy, Some(Admin), "Submits a study that preempts even those which do not allow it" {}
     TransferBlobs, Some(User), "Uploads and downloads partitions, checkpoints and code" {
         fn get_blob(digest) -> Bytes = GET "/v1/blobs/{digest}" => blob_store();
         fn probe_blob(digest) -> () = HEAD "/v1/blobs/{digest}" => blob_store();

@@ -212,6 +212,12 @@ pub struct NodeInfo {
     /// The base URL of its dashboard. The port may be a range that contains the actual port. `None`
     /// if it has no dashboard.
     pub web: Option<String>,
+    /// What `resources.labels` can select it by.
+    #[serde(default)]
+    pub labels: BTreeMap<String, String>,
+    /// It runs all users' code under its own account. Releases before 0.6 do not say so.
+    #[serde(default)]
+    pub shares_account: bool,
     /// What is wrong with it, one sentence each: which nodes it cannot reach or be reached by, and
     /// why it gets no work. Empty if the node that answers is too old to say.
     #[serde(default)]

@@ -180,6 +180,15 @@ fn gossip_args(
     if args.is_archive {
         values.insert(keys::ARCHIVE.to_owned(), true.to_string());
     }
+    if !args.labels.is_empty() {
+        values.insert(keys::LABELS.to_owned(), serde_json::json!(args.labels).to_string());
+    }
+    if args.shares_account {
+        values.insert(keys::SHARES_ACCOUNT.to_owned(), true.to_string());
+    }
+    if let Some(millis) = args.housekeeping.clean_after_millis {
+        values.insert(keys::CLEAN_AFTER.to_owned(), millis.to_string());
+    }
     if args.mirror.is_some() {
         values.insert(keys::MIRROR.to_owned(), true.to_string());
     }

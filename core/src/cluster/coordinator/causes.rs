@@ -6,7 +6,7 @@ use super::managed_study::ManagedStudy;
 use crate::cluster::cause::StallCause;
 use crate::cluster::record::{DesiredState, StudyId};
 use crate::engine::Engine;
-use crate::ids::{Digest, NodeId, PartitionId};
+use crate::ids::{Digest, NodeId, PartitionId, SlotId};
 use crate::record::Pause;
 use crate::study::Phase;
 use crate::unit::UnitStep;
@@ -42,6 +42,14 @@ impl Coordinator {
             let others = self.hosts.iter().count();
             return vec![StallCause::NoNodeOfClass { class, others }];
         }
+        let spec = &study.study().creation.spec;
+        if !compatible.iter().any(|(_, host)| host.has_labels_for(spec)) {
+            return vec![StallCause::NoLabels {
+                selector: spec.selector().cloned().unwrap_or_default(),
+            }];
+        }
+        let compatible: Vec<_> =
+            compatible.into_iter().filter(|(_, it)| it.has_labels_for(spec)).collect();
         if !compatible.iter().any(|(_, host)| study.fits_on(host)) {
             return vec![StallCause::NoResources];
         }
@@ -183,21 +191,28 @@ impl Coordinator {
             let silent = self.node_names(silent.map(|(id, _)| *id));
             return Some(StallCause::NoOpenNode { draining, silent });
         }
-        let is_compatible = |node: NodeId| compatible.iter().any(|(id, _)| *id == node);
-        let taken = self.slots.iter().filter(|(slot, _)| is_compatible(slot.node));
-        let taken: Vec<StudyId> = taken.map(|(_, other)| *other).collect();
-        if taken.len() < slots as usize {
-            return None;
+        let mut others: BTreeMap<StudyId, Vec<SlotId>> = BTreeMap::new();
+        for (node, host) in compatible.iter().filter(|(_, host)| open(host) && study.fits_on(host))
+        {
+            let occupants = self.occupants(*node, host);
+            if self.has_room(id, host, &occupants) {
+                return None;
+            }
+            for (other, slot) in occupants.into_iter().filter(|(other, _)| *other != id) {
+                others.entry(other).or_default().extend(slot);
+            }
         }
-        let others: BTreeSet<StudyId> = taken.into_iter().filter(|other| *other != id).collect();
-        let others = others.into_iter().filter_map(|other| self.studies.get(other));
-        let name_and_priority =
-            |study: &ManagedStudy| (study.study().creation.spec.name.clone(), study.priority);
-        let (name, priority) = name_and_priority(study);
+        let name = |id| self.studies.get(id).map(|it| it.study().creation.spec.name.clone());
+        let with_priority =
+            |other: &StudyId| Some((name(*other)?, self.studies.get(*other)?.priority));
+        let wait = |(other, slots): (&StudyId, &Vec<SlotId>)| {
+            Some((self.slot_wait(id, *other, slots)?, name(*other)?))
+        };
         Some(StallCause::NoFreeSlot {
-            study: name,
-            priority,
-            others: others.map(name_and_priority).collect(),
+            study: name(id)?,
+            priority: study.priority,
+            others: others.keys().filter_map(with_priority).collect(),
+            waits: others.iter().filter_map(wait).collect(),
         })
     }
 

@@ -157,6 +157,9 @@ impl Coordinator {
         }
         self.log_exclusions(id);
         self.studies.retire(id);
+        if self.studies.get_live(id).is_none() {
+            self.cleaning.schedule(id, self.now);
+        }
         for command in commands {
             match command {
                 Command::Append { entries, .. } => {

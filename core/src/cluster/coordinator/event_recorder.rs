@@ -213,6 +213,7 @@ impl Coordinator {
             ClusterEvent::UserSet { name, user } => {
                 EventKind::UserChanged { name: name.clone(), rights: user.map(|user| user.rights) }
             }
+            ClusterEvent::Cleaned(study) => EventKind::StudyCleaned { study: name(study)? },
             ClusterEvent::Removed(study) => EventKind::StudyDeleted { study: name(study)? },
             _ => return None,
         })

@@ -75,6 +75,8 @@ pub enum ClusterEvent {
     },
     /// A user removed an ended study.
     Removed(StudyId),
+    /// A user cleaned an ended study.
+    Cleaned(StudyId),
     /// An operator changed the membership.
     MembersOrdered(MembershipCommand),
     /// A dashboard user was added, changed or removed.

@@ -3,7 +3,7 @@
 use crate::ids::{Digest, NodeId, Stamp};
 use crate::program::ProgramSpec;
 use crate::record::Blob;
-use crate::resources::Capacity;
+use crate::resources::{Capacity, Labels};
 use crate::spec::Spec;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +19,7 @@ pub(super) struct Host {
     pub(super) capacity: Option<Capacity>,
     /// The kind of its device; `None` if its version does not report it.
     pub(super) device: Option<String>,
+    pub(super) labels: Labels,
     /// Its heartbeats are late.
     pub(super) suspected: bool,
     /// Only [`Hosts`] may change this, because it keeps the reverse index.
@@ -43,6 +44,7 @@ impl Host {
             draining,
             capacity: None,
             device: None,
+            labels: Labels::new(),
             suspected: false,
             held,
         }
@@ -64,7 +66,11 @@ impl Host {
         let fits = |program: &ProgramSpec| {
             self.capacity.is_some_and(|capacity| capacity.fits(&program.resources, &[]) > 0)
         };
-        spec.program.as_ref().is_none_or(fits)
+        spec.program.as_ref().is_none_or(fits) && self.has_labels_for(spec)
+    }
+
+    pub(super) fn has_labels_for(&self, spec: &Spec) -> bool {
+        spec.selector().is_none_or(|selector| selector.matches(&self.labels))
     }
 
     /// Whether it is not draining and could run the study, regardless of numerics class.

@@ -9,7 +9,7 @@ use crate::cluster::record::DesiredState;
 use crate::engine::{CheckpointToCopy, Engine, Event};
 use crate::ids::{Digest, NodeId, PartitionId, Seq, Term, Timestamp};
 use crate::membership::Offer;
-use crate::record::{Blob, Manifest};
+use crate::record::{Blob, JournalEntry, Manifest};
 use crate::resources::Request;
 use crate::study::{Phase, Study};
 use crate::trial::Trial;
@@ -94,6 +94,13 @@ impl ManagedStudy {
             && self.records == listed.records
         {
             **study = listed.study.clone();
+        }
+    }
+
+    /// Applies a record to a study that has no engine.
+    pub(super) fn apply_to_ended(&mut self, entry: &JournalEntry) {
+        if let EngineState::Inactive(study) = &mut self.state {
+            study.apply(entry).expect("the record fits an ended study");
         }
     }
 

@@ -98,6 +98,7 @@ impl Coordinator {
         self.drains.node_joined(node);
         let mut host = Host::new(incarnation, slots, numerics, room, draining);
         (host.capacity, host.device) = (report.capacity, report.device.clone());
+        host.labels = report.labels.clone().unwrap_or_default();
         self.hosts.upsert(node, host)
     }
 

@@ -49,7 +49,17 @@ impl Coordinator {
             self.garbage.reserved.remove(&snapshot.digest);
         }
         self.reopen(id);
+        let selector = self.studies.get(id).and_then(|it| it.study().creation.spec.selector());
+        let moves = selector != revised.spec.selector();
         self.send_to_engine(id, Event::RevisionWanted(revised));
+        if moves {
+            self.hosts
+                .nodes()
+                .collect::<Vec<_>>()
+                .into_iter()
+                .for_each(|it| self.refresh_offer(id, it));
+            self.repairs.request_review(self.now);
+        }
         self.queue_data_copies(id);
     }
 

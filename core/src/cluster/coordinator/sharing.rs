@@ -2,6 +2,7 @@
 //! slot.
 
 use super::Coordinator;
+use super::host::Host;
 use super::managed_study::ManagedStudy;
 use crate::cluster::record::StudyId;
 use crate::cluster::share::{Claim, shares};
@@ -15,7 +16,8 @@ impl Coordinator {
     pub(super) fn share_slots(&mut self) {
         let live = self.studies.live_ids();
         if let [only] = live[..] {
-            return self.offer_slots(only, Bounds::default(), None);
+            self.offer_slots(only, Bounds::default(), None);
+            return self.review_preemptions(BTreeMap::new());
         }
         let running = |id| self.studies.engine(id).map_or(0, |engine| engine.slots_held());
         let mut claims: BTreeMap<StudyId, Claim> = BTreeMap::new();
@@ -31,23 +33,40 @@ impl Coordinator {
         let usage = |id: &StudyId| self.studies.get(*id)?.request().map(|_| claims[id].usage);
         order.sort_by_key(|id| (running(*id) * 1000 / shares[id].max(1), usage(id), *id));
         let mut starved = order.iter().filter(|id| running(**id) == 0 && shares[*id] > 0);
-        let reservation = starved.find_map(|id| Some((*id, self.node_to_reserve(*id)?)));
+        let reservation = self.preemptions.reservation.filter(|(id, _)| claims.contains_key(id));
+        let reservation =
+            reservation.or_else(|| starved.find_map(|id| Some((*id, self.node_to_reserve(*id)?))));
         for id in &order {
             let contended = backlogged.iter().any(|other| other != id);
             let bounds = Bounds { units_max: shares[id], contended, ..Bounds::default() };
             self.offer_slots(*id, bounds, reservation);
         }
+        // A process would keep a slot that a study below its share needs in a moment.
+        let is_owed = |id: &StudyId| {
+            self.studies
+                .engine(*id)
+                .is_some_and(|it| it.is_about_to_queue() && it.slots_held() < shares[id])
+        };
+        let owed: Vec<StudyId> = live.into_iter().filter(is_owed).collect();
         for id in order {
-            self.offer_slots(id, Bounds::default(), reservation);
+            let keeps_slots = self
+                .studies
+                .get(id)
+                .is_some_and(|it| it.study().creation.spec.workload().keeps_slots());
+            if !keeps_slots || owed.iter().all(|other| *other == id) {
+                self.offer_slots(id, Bounds::default(), reservation);
+            }
         }
+        self.review_preemptions(shares);
     }
 
     /// If other studies' trials leave no node with enough resources for this one, picks a node on
     /// which they must start no more. Otherwise small requests would starve a large one.
     fn node_to_reserve(&self, id: StudyId) -> Option<NodeId> {
-        let request = self.studies.get(id)?.request()?;
-        let mut first = None;
-        for (node, host) in self.hosts.iter().filter(|(_, host)| !host.draining && host.slots > 0) {
+        let study = self.studies.get(id)?;
+        let (request, mut first) = (study.request()?, None);
+        let is_open = |host: &Host| !host.draining && host.slots > 0 && study.fits_on(host);
+        for (node, host) in self.hosts.iter().filter(|(_, host)| is_open(host)) {
             let Some(capacity) = host.capacity.filter(|capacity| capacity.fits(&request, &[]) > 0)
             else {
                 continue;

@@ -119,6 +119,7 @@ impl TestCluster {
             capacity: None,
             device: None,
             elapsed: None,
+            labels: None,
         };
         self.send(ClusterEvent::NodeReported(report));
     }

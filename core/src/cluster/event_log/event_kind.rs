@@ -252,6 +252,12 @@ pub enum EventKind {
         #[n(0)]
         seconds_old: u64,
     },
+    /// The checkpoints that a study does not keep were deleted.
+    #[n(23)]
+    StudyCleaned {
+        #[n(0)]
+        study: String,
+    },
 }
 
 impl EventKind {
@@ -263,6 +269,9 @@ impl EventKind {
             | EventKind::NodeSlow { study, .. }
             | EventKind::CopyCorrupt { study, .. } => {
                 Some(EventKind::DataMoved { study: study.clone() })
+            }
+            EventKind::StudyCleaned { study } => {
+                Some(EventKind::StudyLabelled { study: study.clone() })
             }
             EventKind::MirrorChanged { .. } | EventKind::MirrorRestored { .. } => {
                 Some(EventKind::DataMoved { study: "the mirror".to_owned() })
@@ -290,6 +299,7 @@ impl EventKind {
             EventKind::StudyLabelled { .. } => "study-labelled",
             EventKind::StudyEnqueued { .. } => "study-enqueued",
             EventKind::StudyDeleted { .. } => "study-deleted",
+            EventKind::StudyCleaned { .. } => "study-cleaned",
             EventKind::UserChanged { .. } => "user-changed",
             EventKind::NodeQuarantined { .. } => "node-quarantined",
             EventKind::NodeReadmitted { .. } => "node-readmitted",
@@ -334,6 +344,7 @@ impl EventKind {
             | EventKind::NodeReadmitted { study, .. }
             | EventKind::NodeSlow { study, .. }
             | EventKind::CopyCorrupt { study, .. }
+            | EventKind::StudyCleaned { study }
             | EventKind::StudyDeleted { study } => Some(study),
             _ => None,
         }
@@ -400,6 +411,7 @@ impl fmt::Display for EventKind {
                 f,
                 "the cluster was restored from its mirror as of {seconds_old} s ago; later changes are lost"
             ),
+            EventKind::StudyCleaned { study } => write!(f, "{study} was cleaned"),
             EventKind::StudyDeleted { study } => write!(f, "{study} was deleted"),
             EventKind::UserChanged { name, rights: Some(rights) } => {
                 write!(f, "{name} has the role {rights}")

@@ -72,6 +72,12 @@ impl Slot {
         next.is_some_and(|next| next.study == study && next.start.attempt == *attempt)
     }
 
+    /// Marks the queued unit as preempted, if it continues a waiting process. Stopping it would end that process.
+    pub(super) fn preempt_queued(&mut self) -> bool {
+        let next = self.queued.as_mut().filter(|_| self.has_resident);
+        next.map(|it| it.start.history.get_or_insert_default().is_preempted = Some(true)).is_some()
+    }
+
     /// Whether this attempt is running.
     pub(super) fn is_running(&self, study: StudyId, attempt: &UnitAttempt) -> bool {
         self.running.is_some_and(|running| running.study == study && running.attempt == *attempt)

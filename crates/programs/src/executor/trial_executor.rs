@@ -146,6 +146,10 @@ impl Storage for InStore<'_> {
         self.context.progress.add_point(point);
     }
 
+    fn is_shortened(&self) -> bool {
+        self.context.progress.is_shortened()
+    }
+
     fn name_part(&self, range: Range<u64>, version: Digest) {
         if let Some(input) = self.context.start.attempt.input {
             self.context.checkpoints.name_part(input, range, version);

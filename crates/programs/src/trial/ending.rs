@@ -15,7 +15,7 @@ use wallaby_core::unit::{Discard, Failure};
 impl TrialProcess {
     /// Fails once the program may run no longer.
     pub(super) fn check_stop(&mut self, job: &Job<'_>) -> Result<(), Error> {
-        if !job.must_stop() && self.grace.is_none() {
+        if !job.must_stop() && self.grace.is_none() && !self.preemption.is_stopping() {
             return Ok(());
         }
         let Some(detector) = &self.detector else { return Err(Error::Stopped) };
@@ -74,6 +74,7 @@ impl TrialProcess {
         self.process.signal(Signal::STOP);
         let mut open = self.process.open_files(false);
         self.process.kill();
+        self.note_last_save(job);
         let folder = list(&self.process.workspace.files());
         let (Some(detector), Some(grace)) = (self.detector.take(), &self.grace) else {
             return Torn::No;

@@ -1,6 +1,6 @@
 //! Lets a process run until it reports, saves or exits.
 
-use super::{Storage, TrialProcess};
+use super::{Preemption, Storage, TrialProcess};
 use crate::channel::{self, Note, ProgramMessage, Sender};
 use crate::listing::list;
 use crate::{Error, Job, interrupted};
@@ -27,11 +27,13 @@ impl TrialProcess {
         storage: &dyn Storage,
     ) -> Result<Event, Error> {
         let mut last_active = Instant::now();
+        self.review_preemption(job, storage);
         self.check_stop(job)?;
         if !self.reports.has_next() {
             self.process.signal(Signal::CONT);
         }
         loop {
+            self.review_preemption(job, storage);
             self.check_stop(job)?;
             self.send_points(storage);
             let status = self.process.status;
@@ -73,6 +75,8 @@ impl TrialProcess {
                 (STOP_DELAY_PER_SLOT * job.hosting.slots).min(self.started.elapsed() / 20);
             let timeout = if self.grace.is_some() {
                 NOTICE_POLL
+            } else if self.preemption != Preemption::None {
+                POLL
             } else {
                 let most =
                     if self.detector.is_some() { SAVING_STOP_DELAY_MAX } else { STOP_DELAY_MAX };

@@ -190,6 +190,7 @@ impl TrialProcess {
             scoring: Default::default(),
             detector: process.awaits_descendants.then(|| SaveDetector::new(started, &listing)),
             listing,
+            preemption: super::Preemption::None,
             grace: None,
             at_signal: Listing::default(),
             terminating: Some(hosting.machine().termination_flag()),

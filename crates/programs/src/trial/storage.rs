@@ -1,7 +1,7 @@
 //! Streams a checkpoint to where it is kept. Its program waits for a small one. Of a large one, the
 //! changed files are copied, and the program runs on meanwhile.
 
-use super::{SIGNAL_DELAY, TrialProcess, UnitResult};
+use super::{Preemption, SIGNAL_DELAY, TrialProcess, UnitResult};
 use crate::checkpoint::{Checkpoint, Content};
 use crate::workspace::Workspace;
 use crate::{Error, Hosting, Job, interrupted};
@@ -58,6 +58,11 @@ pub(crate) trait Storage {
 
     /// Adds a point to the trial's curve, while the unit runs.
     fn add_point(&self, _point: Point) {}
+
+    /// Whether the leader has asked for the slot since the unit began.
+    fn is_shortened(&self) -> bool {
+        false
+    }
 }
 
 pub(super) struct InMemory<'a> {
@@ -178,6 +183,7 @@ impl TrialProcess {
         checkpoint.header.occasion == Some(Occasion::Change)
             || job.hosting.follows(Rule::Snapshots)
                 && self.blocked.is_some()
+                && self.preemption == Preemption::None
                 && may_return
                 && bytes >= BACKGROUND_BYTES_MIN
     }
@@ -214,6 +220,9 @@ impl TrialProcess {
         if let Some(detector) = &mut self.detector {
             let has_asked = self.blocked.is_some();
             detector.note_captured(Instant::now(), &self.listing, has_asked, &self.prints.logs);
+            if header.occasion != Some(Occasion::Change) {
+                detector.rhythm.note_report(Instant::now(), !runs_ahead);
+            }
         }
         if let Some(folder) = &mut self.process.workspace.durable {
             self.detector.iter().for_each(|it| folder.note_unfinished(&it.unfinished));

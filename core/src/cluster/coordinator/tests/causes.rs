@@ -60,6 +60,7 @@ impl TestCluster {
             capacity: None,
             device: None,
             elapsed: None,
+            labels: None,
         }));
     }
 }
@@ -153,7 +154,12 @@ fn starved_study_lists_the_studies_that_occupy_the_slots() {
     cluster.wait(LONG_MILLIS);
     let study_name = "study".to_owned();
     let others = vec![("other".to_owned(), 40)];
-    let taken = StallCause::NoFreeSlot { study: study_name, priority: DEFAULT_PRIORITY, others };
+    let taken = StallCause::NoFreeSlot {
+        waits: Default::default(),
+        study: study_name,
+        priority: DEFAULT_PRIORITY,
+        others,
+    };
     assert_eq!(cluster.coordinator.causes(study), [taken]);
 }
 

@@ -33,6 +33,7 @@ fn report(cluster: &TestCluster, id: NodeId, incarnation: u64, name: &str) -> Cl
         capacity: None,
         device: None,
         elapsed: None,
+        labels: None,
     })
 }
 

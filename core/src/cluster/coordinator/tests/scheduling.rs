@@ -241,6 +241,7 @@ fn a_node_of_another_numerics_class_runs_nothing() {
         capacity: None,
         device: None,
         elapsed: None,
+        labels: None,
     };
     cluster
         .nodes

@@ -96,6 +96,7 @@ impl CoordinatorPair {
             capacity: None,
             device: None,
             elapsed: None,
+            labels: None,
         };
         self.schedule(delay, ClusterEvent::NodeReported(report));
     }
