@@ -8,6 +8,7 @@ pub(crate) mod config;
 pub(crate) mod login;
 pub(crate) mod records;
 pub(crate) mod remote_blobs;
+pub(crate) mod trust;
 
 pub use crate::error::ClusterError;
 pub(crate) use choice::ClusterArgs;

@@ -7,6 +7,7 @@ use super::create::{self, SECRET};
 use super::serve::READY_MARKER;
 use crate::cluster::ClusterError;
 use crate::cluster::config::FILE;
+use crate::cluster::trust::shared_account_warning;
 use crate::error::Error;
 use crate::system::stderr::report;
 use clap::Args;
@@ -117,6 +118,12 @@ pub(crate) fn up(folder: &Path, hosts: &[String], options: &Options) -> Result<(
         cluster.voters = Some(if cluster.hosts.len() < 3 { 1 } else { 3 });
     }
     let hosts = cluster.hosts.clone();
+    let keeps_root = cluster.options.set.iter().any(|(key, value)| key == "user" && value == "0");
+    let is_shared = |facts: &Facts| {
+        !facts["python"].is_empty() && (keeps_root || facts.get("uid").is_none_or(|it| it != "0"))
+    };
+    let shared = hosts.iter().zip(&probes).filter(|(_, facts)| facts.as_ref().is_ok_and(is_shared));
+    let warning = shared_account_warning(&shared.map(|(host, _)| &*host.login).collect::<Vec<_>>());
     cluster.hosts.retain(|host| host.address.is_some());
     cluster.write(folder)?;
     let started = in_parallel(hosts.iter().zip(probes), |(host, facts)| {
@@ -127,6 +134,7 @@ pub(crate) fn up(folder: &Path, hosts: &[String], options: &Options) -> Result<(
             "this cluster began with fewer than three hosts, so it stops while its one voter is down",
         );
     }
+    warning.inspect(|warning| report(warning));
     require_all(&hosts, &started)
 }
 

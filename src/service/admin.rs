@@ -6,6 +6,7 @@ use crate::api::responses::{self, Ack, Running};
 use crate::api::roles::Operation;
 use crate::cluster::backup::back_up;
 use crate::cluster::block_on;
+use crate::cluster::trust::shared_account_warning;
 use crate::error::Error;
 use crate::format::text::bytes_text;
 use crate::format::timestamp;
@@ -13,10 +14,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use wallaby_actors::clock::Clock;
 use wallaby_actors::cluster::api_types::{
-    EventInfo, MemberInfo, MembersInfo, NodeInfo, Role, StudyInfo, VotersBody,
+    EventInfo, MemberInfo, MembersInfo, NodeInfo, NodeState, Role, StudyInfo, VotersBody,
 };
 use wallaby_actors::cluster::operations;
-use wallaby_core::cluster::user::User;
+use wallaby_core::cluster::user::{User, UserRole};
 use wallaby_core::ids::{Digest, Timestamp};
 use wallaby_data::diagnostic::counted;
 
@@ -168,6 +169,12 @@ impl Service {
         block_on(client.call(operations::set_user(name, &user)))?;
         let until = timestamp::minute(until);
         self.warn(&format!("this token is shown once; it grants this role until {until} (UTC)"));
+        let nodes =
+            self.nodes().ok().filter(|_| request.role > UserRole::Viewer).unwrap_or_default();
+        let shared =
+            nodes.iter().filter(|node| node.shares_account && node.state != NodeState::Left);
+        let shared: Vec<&str> = shared.map(|node| node.name.as_str()).collect();
+        shared_account_warning(&shared).inspect(|warning| self.warn(warning));
         Ok(Ack::new(token))
     }
 

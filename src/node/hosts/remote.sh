@@ -13,6 +13,7 @@ is_running() {
 # PYTHON BINARY
 probe() {
   say system "$(uname -sm)"
+  say uid "$(id -u)"
   say address "$(echo "$SSH_CONNECTION" | cut -d' ' -f3)"
   say interfaces "$(grep -B1 '/32 host' /proc/net/fib_trie 2>/dev/null | sed -n 's/.*-- //p' | tr '\n' ' ')"
   say python "$("$1" -c 'import sys; print(sys.executable)' </dev/null 2>/dev/null)"
