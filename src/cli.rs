@@ -56,7 +56,7 @@ use crate::service::{ask_tell, job};
 use crate::system::stderr::report;
 use crate::system::version;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
-use run_path::{RunPath, connect};
+use run_path::{ChangedRun, Force, RunPath, connect};
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;

@@ -117,6 +117,12 @@ impl Service {
         Self { idempotency_key, ..self }
     }
 
+    /// With `is_forcing`, it may change other users' studies.
+    pub(crate) fn forcing(mut self, is_forcing: bool) -> Self {
+        self.cluster.iter_mut().filter(|_| is_forcing).for_each(|it| *it = Arc::new(it.forcing()));
+        self
+    }
+
     pub(crate) fn accepting_changes(self, accepts_changes: bool) -> Self {
         Self { accepts_changes, ..self }
     }

@@ -109,6 +109,10 @@ pub(crate) struct ListedStudy {
     pub(crate) began: Option<String>,
     /// Time of the latest record (RFC 3339).
     pub(crate) last: Option<String>,
+    /// The user who submitted a cluster study.
+    pub(crate) owner: Option<String>,
+    /// The size of one copy of a cluster study's data, code and checkpoints.
+    pub(crate) bytes: Option<u64>,
 }
 
 /// The best result of a study in a list.

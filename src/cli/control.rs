@@ -1,7 +1,7 @@
 //! Control commands that send one request and return: `wallaby pause`, `cancel`, `priority` and
 //! `drain`.
 
-use super::{CommandResult, RunPath, acknowledge, connect};
+use super::{ChangedRun, CommandResult, Force, acknowledge, connect};
 use crate::api::requests::{CancelRequest, StudyRef};
 use crate::cluster::ClusterArgs;
 use clap::Args;
@@ -15,7 +15,7 @@ Example:
   wallaby pause digits --cluster my-cluster")]
 pub(super) struct PauseArgs {
     #[command(flatten)]
-    path: RunPath,
+    path: ChangedRun,
 }
 
 pub(super) fn pause(args: &PauseArgs, registry: &Registry) -> CommandResult {
@@ -34,7 +34,7 @@ Example:
 A cancelled study cannot be resumed. To continue later, use `wallaby pause` instead.")]
 pub(super) struct CancelArgs {
     #[command(flatten)]
-    path: RunPath,
+    path: ChangedRun,
     #[command(flatten)]
     request: CancelRequest,
 }
@@ -59,12 +59,18 @@ pub(super) struct PriorityArgs {
     #[arg(value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     priority: u32,
     #[command(flatten)]
+    force: Force,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 pub(super) fn priority(args: &PriorityArgs, registry: &Registry) -> CommandResult {
     let study = StudyRef::Cluster(args.study.clone());
-    acknowledge(&connect(&args.cluster, registry)?.prioritise(&study, args.priority)?)
+    acknowledge(
+        &connect(&args.cluster, registry)?
+            .forcing(args.force.force)
+            .prioritise(&study, args.priority)?,
+    )
 }
 
 /// Remove a node from a cluster once it has handed over its work

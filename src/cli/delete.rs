@@ -1,9 +1,10 @@
 //! `wallaby delete STUDY`.
 
-use super::{CommandResult, acknowledge, connect, report, show};
+use super::{CommandResult, Force, acknowledge, connect, report, show};
 use crate::api::requests::StudyRef;
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
+use crate::format::text::bytes_text;
 use clap::Args;
 use wallaby_train::Registry;
 
@@ -24,11 +25,13 @@ pub(super) struct DeleteArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
+    force: Force,
+    #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 pub(super) fn delete(args: &DeleteArgs, registry: &Registry) -> CommandResult {
-    let service = connect(&args.cluster, registry)?;
+    let service = connect(&args.cluster, registry)?.forcing(args.force.force);
     let name = &args.study;
     if args.yes {
         return acknowledge(&service.delete(&StudyRef::Cluster(name.clone()))?);
@@ -36,7 +39,12 @@ pub(super) fn delete(args: &DeleteArgs, registry: &Registry) -> CommandResult {
     for study in service.status(Some(name))? {
         let trials = study.trials_done;
         let units = study.units_done;
-        show(&format!("{name}: would remove {trials} trials that took {units} units\n"));
+        let size =
+            study.bytes_stored.map_or(String::new(), |it| format!(", and {}", bytes_text(it)));
+        show(&format!("{name}: would remove {trials} trials that took {units} units{size}\n"));
+        if study.is_foreign {
+            report(&format!("{name} belongs to {}, so that needs --force", study.label.owner()));
+        }
     }
     report("nothing is removed yet; add --yes to do it");
     Ok(Code::Done)

@@ -1,7 +1,7 @@
 //! `wallaby enqueue RUN NAME=VALUE…`: a configuration to be tried next, or a clone of a trial.
 
 use super::foreground::ContinueArgs;
-use super::{CommandResult, Idempotency, RunPath, parse_override};
+use super::{ChangedRun, CommandResult, Idempotency, parse_override};
 use crate::api::requests::CloneOptions;
 use crate::error::Error;
 use clap::Args;
@@ -19,7 +19,7 @@ A queued trial counts towards the study's trial budget, and hyperparameters that
 A clone starts at once and is not pruned; a local study that no process runs is resumed for it.")]
 pub(super) struct EnqueueArgs {
     #[command(flatten)]
-    path: RunPath,
+    path: ChangedRun,
     /// A hyperparameter and its value, in study-file syntax
     #[arg(value_name = "NAME=VALUE", required_unless_present = "from", value_parser = parse_override)]
     values: Vec<String>,

@@ -1,7 +1,7 @@
 //! `wallaby extend RUN`: continues a study with a larger budget.
 
 use super::foreground::ContinueArgs;
-use super::{CommandResult, Idempotency, RunPath};
+use super::{ChangedRun, CommandResult, Idempotency};
 use crate::api::requests::ExtendRequest;
 use clap::Args;
 use wallaby_train::Registry;
@@ -21,7 +21,7 @@ A plain value is the new total; with + it is added to the current budget. Trials
 the old number of epochs resume where they stopped.")]
 pub(super) struct ExtendArgs {
     #[command(flatten)]
-    path: RunPath,
+    path: ChangedRun,
     #[command(flatten)]
     request: ExtendRequest,
     #[command(flatten)]

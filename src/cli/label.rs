@@ -1,7 +1,7 @@
 //! `wallaby label RUN`.
 
 use super::foreground::foreground;
-use super::{CommandResult, OutputMode, RunPath, acknowledge};
+use super::{ChangedRun, CommandResult, OutputMode, acknowledge};
 use crate::api::requests::LabelRequest;
 use clap::Args;
 use wallaby_train::Registry;
@@ -18,7 +18,7 @@ Example:
 Omitted options are left unchanged. `wallaby list --all` includes archived studies.")]
 pub(super) struct LabelArgs {
     #[command(flatten)]
-    path: RunPath,
+    path: ChangedRun,
     #[command(flatten)]
     request: LabelRequest,
 }

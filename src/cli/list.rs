@@ -6,7 +6,7 @@ use crate::api::responses::ListedStudy;
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
 use crate::format::table::aligned;
-use crate::format::text::number;
+use crate::format::text::{bytes_text, number};
 use crate::format::{json, timestamp};
 use crate::run::folder::RUNS;
 use crate::service::Service;
@@ -34,7 +34,7 @@ pub(super) struct ListArgs {
     /// Print a JSON array of objects: run, study, cluster, state, process, why, trials_ended,
     /// trials_failed, trials, done (0 to 1), seconds, best (trial, objective, metric), curve (pairs of trial count
     /// and best objective), label (by, note, tags, archived, trials), priority, slots (in use),
-    /// began, last
+    /// began, last, owner, bytes
     #[arg(long)]
     json: bool,
 }
@@ -58,10 +58,11 @@ pub(super) fn list(args: &ListArgs, registry: &Registry) -> CommandResult {
             None => "no studies in the cluster; `wallaby submit FILE` starts one\n".to_owned(),
         });
     } else {
-        let head = ["run", "study", "state", "trials", "best", "trial", "last"].map(str::to_owned);
-        show(&aligned(
-            &std::iter::once(head.to_vec()).chain(studies.iter().map(row)).collect::<Vec<_>>(),
-        ));
+        let head = ["run", "study", "state", "trials", "best", "trial", "last", "owner", "size"];
+        // Only a cluster's studies have the last two.
+        let columns = head.len() - if studies.iter().any(|study| study.cluster) { 0 } else { 2 };
+        let rows = std::iter::once(head.map(str::to_owned).to_vec()).chain(studies.iter().map(row));
+        show(&aligned(&rows.map(|row| row[..columns].to_vec()).collect::<Vec<_>>()));
         for study in &studies {
             match &study.why {
                 Some(why) if study.state == "unreadable" => report(why),
@@ -90,6 +91,8 @@ fn row(study: &ListedStudy) -> Vec<String> {
         }),
         best.map(|best| best.trial.to_string()),
         study.last.as_deref().map(timestamp::minute_of_iso),
+        study.owner.clone(),
+        study.bytes.map(bytes_text),
     ];
     cells.map(|cell| cell.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned())).into()
 }

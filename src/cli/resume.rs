@@ -1,7 +1,7 @@
 //! `wallaby resume RUN`, for a run folder or a cluster study.
 
 use super::foreground::ContinueArgs;
-use super::{CommandResult, RunPath};
+use super::{ChangedRun, CommandResult};
 use crate::error::Error;
 use clap::Args;
 use wallaby_train::Registry;
@@ -14,7 +14,7 @@ Example:
   wallaby resume digits --cluster my-cluster")]
 pub(super) struct ResumeArgs {
     #[command(flatten)]
-    path: RunPath,
+    path: ChangedRun,
     #[command(flatten)]
     continuation: ContinueArgs,
 }

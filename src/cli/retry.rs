@@ -1,7 +1,7 @@
 //! `wallaby retry STUDY [TRIAL…]`.
 
 use super::foreground::ContinueArgs;
-use super::{CommandResult, RunPath};
+use super::{ChangedRun, CommandResult};
 use crate::api::requests::RetryRequest;
 use clap::Args;
 use wallaby_train::Registry;
@@ -17,7 +17,7 @@ A trial keeps its number and hyperparameters, and its code unless --accept-chang
 model.resumes it continues from its last checkpoint; otherwise it starts from scratch.")]
 pub(super) struct RetryArgs {
     #[command(flatten)]
-    path: RunPath,
+    path: ChangedRun,
     #[command(flatten)]
     request: RetryRequest,
     #[command(flatten)]

@@ -35,6 +35,30 @@ impl RunPath {
     }
 }
 
+/// The flag of the commands that change a cluster's study.
+#[derive(Debug, Clone, Copy, Args)]
+pub(super) struct Force {
+    /// Change a cluster study although it belongs to another user
+    #[arg(long)]
+    pub(super) force: bool,
+}
+
+/// A [`RunPath`] that a command changes.
+#[derive(Debug, Clone, Args)]
+pub(super) struct ChangedRun {
+    #[command(flatten)]
+    path: RunPath,
+    #[command(flatten)]
+    force: Force,
+}
+
+impl ChangedRun {
+    pub(super) fn open(&self, registry: &Registry) -> Result<(Service, StudyRef), Error> {
+        let (service, study) = self.path.open(registry)?;
+        Ok((service.forcing(self.force.force), study))
+    }
+}
+
 /// Connects to the cluster, for commands that require one.
 pub(super) fn connect(cluster: &ClusterArgs, registry: &Registry) -> Result<Service, Error> {
     Ok(Service::new(None, Some(cluster.client()?), registry))

@@ -2,7 +2,7 @@
 
 use super::foreground::AcceptChanges;
 use super::read_progress::progress_callback;
-use super::{CommandResult, Overrides, connect, report, show};
+use super::{CommandResult, Force, Overrides, connect, report, show};
 use crate::api::requests::StudyRef;
 use crate::cluster::ClusterArgs;
 use crate::error::Code;
@@ -54,6 +54,8 @@ pub(super) struct SubmitArgs {
     #[command(flatten)]
     changes: AcceptChanges,
     #[command(flatten)]
+    force: Force,
+    #[command(flatten)]
     overrides: Overrides,
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -69,7 +71,8 @@ fn study_name(text: &str) -> Result<String, String> {
 }
 
 pub(super) fn submit(args: &SubmitArgs, registry: &Registry) -> CommandResult {
-    let service = connect(&args.cluster, registry)?.accepting_changes(args.changes.accept_changes);
+    let service = connect(&args.cluster, registry)?.forcing(args.force.force);
+    let service = service.accepting_changes(args.changes.accept_changes);
     let file = read_study(&args.file, &args.overrides.to_list(), registry)?;
     let service = service.with_variables(&args.env)?;
     let mut name = args.name.clone();

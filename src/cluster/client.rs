@@ -26,7 +26,7 @@ use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use wallaby_actors::cluster::api_types::{NodeInfo, Role};
+use wallaby_actors::cluster::api_types::{FORCE, NodeInfo, Role};
 use wallaby_actors::cluster::operations::{self, Body, Request, ResponseBody};
 use wallaby_core::encoding::Format;
 use wallaby_links::peers::{LinkError, PeerResponse};
@@ -100,6 +100,8 @@ pub(crate) struct Client {
     addresses: Arc<Mutex<Vec<String>>>,
     leader_timeout: Duration,
     stale_reads: StaleReads,
+    /// Its changes apply to other users' studies too.
+    is_forcing: bool,
 }
 
 impl Client {
@@ -118,6 +120,7 @@ impl Client {
             addresses,
             leader_timeout: LEADER_TIMEOUT,
             stale_reads: StaleReads::Accept,
+            is_forcing: false,
         })
     }
 
@@ -128,6 +131,15 @@ impl Client {
 
     pub(crate) fn with_stale_reads(&self, stale_reads: StaleReads) -> Self {
         Self { stale_reads, ..self.clone() }
+    }
+
+    /// A client that may change other users' studies.
+    pub(crate) fn forcing(&self) -> Self {
+        Self { is_forcing: true, ..self.clone() }
+    }
+
+    pub(crate) fn is_forcing(&self) -> bool {
+        self.is_forcing
     }
 
     /// A client whose actions appear under this user's name in the event log.
@@ -187,6 +199,8 @@ impl Client {
         request: Request<'_, R>,
         extra_wait: Duration,
     ) -> Result<(String, R::Value), ClusterError> {
+        let is_forced = self.is_forcing && request.method != Method::GET;
+        let request = if is_forced { request.query(FORCE, true) } else { request };
         let body = match request.body {
             Body::Bytes(bytes) => bytes,
             Body::Versioned(encode) => {

@@ -159,6 +159,7 @@ fn data() -> StudyMetadata {
         origin: None,
         baseline: None,
         variables: Default::default(),
+        has_guest_variables: false,
         partitions_per_epoch: None,
         table: None,
         sources: Default::default(),

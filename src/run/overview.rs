@@ -139,6 +139,8 @@ impl Overview {
             run: self.folder.path().display().to_string(),
             study: self.study.clone(),
             cluster: false,
+            owner: None,
+            bytes: None,
             state: self.state.name(),
             process: self.state.process(),
             why,

@@ -65,6 +65,9 @@ pub(crate) struct StudyMetadata {
     /// The variables of `submit --env`, with encrypted values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) variables: BTreeMap<String, String>,
+    /// Another user than the study's owner has supplied them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_guest_variables: bool,
 }
 
 impl StudyMetadata {
@@ -82,6 +85,7 @@ impl StudyMetadata {
             origin: None,
             baseline: None,
             variables: BTreeMap::new(),
+            has_guest_variables: false,
         }
     }
 

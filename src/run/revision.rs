@@ -184,10 +184,7 @@ impl Differences {
         spec.search.policy = stored.spec.search.policy;
         study.rules().store(&mut spec);
 
-        let StudyMetadata { sources, owner, origin, mut variables, .. } = metadata_of(new)?;
-        if variables.is_empty() {
-            variables.clone_from(&stored_facts.variables);
-        }
+        let StudyMetadata { sources, owner, origin, variables, .. } = metadata_of(new)?;
         let facts = StudyMetadata { sources, owner, origin, variables, ..stored_facts };
         let manifest = Manifest {
             code: new.manifest.code,

@@ -243,6 +243,15 @@ impl StudyHandle for ClusterStudy {
         Some(format!("{secret:?} {}", self.name))
     }
 
+    fn is_foreign(&self) -> Result<bool, Error> {
+        let is_foreign = block_on(self.client.study(&self.name))?.is_foreign;
+        if is_foreign && !self.client.is_forcing() {
+            // The cluster refuses any change, and says whose study it is.
+            self.label(LabelChange::default())?;
+        }
+        Ok(is_foreign)
+    }
+
     fn label(&self, change: LabelChange) -> Result<Label, Error> {
         block_on(self.client.call(operations::change_label(&self.name, &change)))?;
         // The change is durable, even if the leader is lost now.

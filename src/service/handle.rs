@@ -112,6 +112,14 @@ pub(super) trait StudyHandle: Send + Sync {
     /// Identifies the study across processes, if [`StudyHandle::send`] can have an unknown outcome.
     fn retry_scope(&self) -> Option<String>;
 
+    /// Whether it is another user's.
+    ///
+    /// # Errors
+    /// It is, and the caller has not said that it means to change it.
+    fn is_foreign(&self) -> Result<bool, Error> {
+        Ok(false)
+    }
+
     fn label(&self, change: LabelChange) -> Result<Label, Error>;
 
     fn set_priority(&self, priority: u32) -> Result<(), Error>;

@@ -301,10 +301,12 @@ fn to_listed_study(study: StudyInfo) -> ListedStudy {
             metric,
         }),
         curve: Some(study.curve),
+        owner: Some(study.label.owner().to_owned()).filter(|it| !it.is_empty()),
         label: study.label,
         priority: Some(study.priority),
         slots: Some(study.slots_in_use),
         began: Some(timestamp::iso(Timestamp(study.created_at))),
-        last: None,
+        last: study.updated_at.map(|at| timestamp::iso(Timestamp(at))),
+        bytes: study.bytes_stored,
     }
 }

@@ -92,6 +92,7 @@ impl Service {
         recorded: &mut RecordedStudy,
         prepared: &mut PreparedStudy,
     ) -> Result<bool, Error> {
+        let is_guest = handle.is_foreign()?;
         let study = &recorded.study;
         let title = recorded.title();
         let snapshot =
@@ -103,6 +104,7 @@ impl Service {
             return Ok(false);
         }
         prepared.creation = differences.revision(study, prepared, &self.registry)?;
+        self.pass_on_variables(&study.creation, &mut prepared.creation, is_guest)?;
         study.check_revision(&prepared.creation).map_err(|why| {
             Error::Unfit(format!(
                 "{title} cannot continue with these changes: {why}; start a new study"

@@ -151,9 +151,14 @@ impl Service {
             Submission::new(&prepared, options.name, options.priority).send(client, progress),
         )?;
         self.warn_of_missing_replicas(&sent);
-        if let Some(advice) =
-            block_on(client.study(&name)).ok().and_then(|info| idle_slots(&info, &nodes))
-        {
+        let info = block_on(client.study(&name)).ok();
+        if let Some(info) = info.as_ref().filter(|info| info.is_foreign) {
+            self.warn(&format!(
+                "{} has submitted this same study; --name gives you one of your own",
+                info.label.owner()
+            ));
+        }
+        if let Some(advice) = info.and_then(|info| idle_slots(&info, &nodes)) {
             self.warn(&advice);
         }
         if let Some(warning) = self.quorum_warning() {
@@ -238,6 +243,12 @@ impl Service {
         study: &Study,
         prepared: &mut PreparedStudy,
     ) -> Result<(), Error> {
+        let client = self.client(Operation::BeginStudy)?;
+        let is_same = prepared.creation.fingerprint == study.creation.fingerprint;
+        // The differences from another user's study are of no interest, and the cluster says whose it is.
+        if !is_same && block_on(client.study(name))?.is_foreign {
+            return Ok(());
+        }
         if let Some(shards) =
             shards::differences(&study.creation.manifest, &prepared.creation.manifest)
         {
@@ -246,7 +257,6 @@ impl Service {
                  another name with --name"
             )));
         }
-        let client = self.client(Operation::BeginStudy)?;
         let snapshot =
             study.creation.manifest.code.and_then(|code| block_on(client.blob(code.digest)).ok());
         let differences = Differences::of(study, prepared, snapshot.as_deref());
@@ -260,7 +270,7 @@ impl Service {
         if let Some(remedy) = differences.remedy(study, name, "") {
             text += &format!("\n{remedy}");
         }
-        if prepared.creation.fingerprint == study.creation.fingerprint {
+        if is_same {
             return Err(Error::Unfit(text));
         }
         self.warn(&text);

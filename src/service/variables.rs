@@ -11,6 +11,7 @@ use crate::run::recorded::metadata_of;
 use std::collections::BTreeMap;
 use wallaby_actors::cluster::operations;
 use wallaby_core::compat::Feature;
+use wallaby_core::record::Creation;
 use wallaby_core::study::Study;
 
 const BYTES_MAX: usize = 32 << 10;
@@ -49,6 +50,29 @@ impl Service {
             prepared.creation.manifest.problem = facts.to_json();
         }
         Ok(prepared)
+    }
+
+    /// Variables go only to their supplier's code. So a revision without its own inherits them only if the study's
+    /// owner has supplied them, and makes the revision.
+    pub(super) fn pass_on_variables(
+        &self,
+        stored: &Creation,
+        revised: &mut Creation,
+        is_guest: bool,
+    ) -> Result<(), Error> {
+        let (before, mut facts) = (metadata_of(stored)?, metadata_of(revised)?);
+        if facts.variables.is_empty() && !is_guest && !before.has_guest_variables {
+            facts.variables = before.variables;
+        } else if facts.variables.is_empty() && !before.variables.is_empty() {
+            let names = before.variables.into_keys().collect::<Vec<_>>().join(",");
+            self.warn(&format!(
+                "this revision does not get the variables that were supplied for other code; pass your own with \
+                 `submit --accept-changes --env {names}`"
+            ));
+        }
+        facts.has_guest_variables = is_guest && !facts.variables.is_empty();
+        revised.manifest.problem = facts.to_json();
+        Ok(())
     }
 
     /// A study that exists keeps its variables unless it is revised.

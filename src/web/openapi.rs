@@ -10,6 +10,7 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
+use wallaby_actors::cluster::api_types::FORCE;
 
 pub(super) struct OpenApiDocument {
     paths: Value,
@@ -36,12 +37,22 @@ impl OpenApiDocument {
         let schema = request_schema::<Q>();
         let response = R::describe(&mut self.types);
         let described = self.add(operation, response);
-        if rest_route(operation).has_idempotency_key {
+        let (route, mut parameters) = (rest_route(operation), Vec::new());
+        if route.has_idempotency_key {
             let description =
                 "Any unique string. Repeating a request with the same key applies it once.";
-            described["parameters"] = json!([
-                {"name": IDEMPOTENCY_KEY, "in": "header", "description": description, "schema": {"type": "string"}}
-            ]);
+            parameters.push(
+                json!({"name": IDEMPOTENCY_KEY, "in": "header", "description": description, "schema": {"type": "string"}}),
+            );
+        }
+        if route.path.contains("{study}")
+            && !matches!(operation, Operation::Predict | Operation::VerifyTrial)
+        {
+            let description = "Change a cluster study although it belongs to another user.";
+            parameters.push(json!({"name": FORCE, "in": "query", "description": description, "schema": {"type": "boolean"}}));
+        }
+        if !parameters.is_empty() {
+            described["parameters"] = parameters.into();
         }
         if schema.get("properties").is_some() {
             let is_required = schema.get("required").is_some();

@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use wallaby_actors::cluster::api_types::is_forcing;
 use wallaby_actors::cluster::operations::{Pool, Rest};
 use wallaby_links::port::check_announced_length;
 
@@ -142,9 +143,11 @@ async fn handle(
     let key = key.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned());
     let warnings = Arc::<Mutex<Vec<String>>>::default();
     let sink = Arc::clone(&warnings);
-    let service = service.with_idempotency_key(key).with_warnings(move |warning| {
-        sink.lock().unwrap_or_else(PoisonError::into_inner).push(warning.to_owned());
-    });
+    let service = service.forcing(is_forcing(&head.uri)).with_idempotency_key(key).with_warnings(
+        move |warning| {
+            sink.lock().unwrap_or_else(PoisonError::into_inner).push(warning.to_owned());
+        },
+    );
     let permit = state.limits.acquire(operation).await?;
     let reply_context = ReplyContext { warnings: Arc::clone(&warnings), permit };
     let is_read = head.method.is_safe();

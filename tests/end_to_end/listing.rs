@@ -84,8 +84,8 @@ fn json_keys_of_every_listing_are_stable() {
     for (arguments, expected) in [
         (
             &["list", "--json"][..],
-            "began best cluster curve done label last priority process run seconds seconds_left \
-             seconds_left_range slots state study trials trials_ended trials_failed why",
+            "began best bytes cluster curve done label last owner priority process run seconds \
+             seconds_left seconds_left_range slots state study trials trials_ended trials_failed why",
         ),
         (&["trials", run, "--json"], &trials),
         (&["hashes", run, "--json"], "epochs state trial"),

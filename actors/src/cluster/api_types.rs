@@ -47,6 +47,15 @@ pub const LEADERLESS_HEADER: &str = "wallaby-leaderless";
 /// The response header that names the node that served an `anywhere` blob request.
 pub const BLOB_FROM_HEADER: &str = "wallaby-from";
 
+/// The query parameter that is `true` in a request to change another user's study.
+pub const FORCE: &str = "force";
+
+/// Whether a request has that parameter.
+pub fn is_forcing(uri: &http::Uri) -> bool {
+    uri.query()
+        .is_some_and(|query| query.split('&').any(|it| it.split_once('=') == Some((FORCE, "true"))))
+}
+
 /// The body of an error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorBody {

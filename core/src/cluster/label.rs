@@ -43,7 +43,22 @@ pub struct LabelChange {
     pub trials: BTreeMap<TrialId, String>,
 }
 
+/// The user in `user@host`.
+pub fn user_of(author: &str) -> &str {
+    author.rsplit_once('@').map_or(author, |(user, _)| user)
+}
+
 impl Label {
+    /// The user who submitted the study, on whichever host; empty if unknown.
+    pub fn owner(&self) -> &str {
+        user_of(&self.by)
+    }
+
+    /// Whether the study belongs to another user than `caller`, which is `user@host`.
+    pub fn is_foreign_to(&self, caller: &str) -> bool {
+        !self.owner().is_empty() && self.owner() != user_of(caller)
+    }
+
     /// Applies a partial update.
     pub fn change(&mut self, change: LabelChange) {
         let LabelChange { note, tags, archived, trials } = change;

@@ -6,7 +6,9 @@ async function ask(path, body) {
   const answer = await fetch("/api/v1" + path, asked);
   const isJson = (answer.headers.get("Content-Type") || "").includes("json");
   const said = await (isJson ? answer.json() : answer.text());
-  if (!answer.ok) throw new Error(said.detail || said);
+  const foreign = answer.status === 403 && /^(.* belongs to .*); --force/.exec(said.detail);
+  if (foreign && confirm(`${foreign[1]}. Change it anyway?`)) return ask(path + "?force=true", body);
+  if (!answer.ok) throw new Error(foreign ? `${foreign[1]}, and was not changed.` : said.detail || said);
   return said;
 }
 

@@ -39,6 +39,12 @@ function bestOf(study) {
   return make("span", {}, curveOf(study.curve), ` ${study.best.metric} ${rounded(study.best.objective)}`);
 }
 
+function sizeOf({ bytes }) {
+  if (bytes === null) return "–";
+  const power = Math.min(4, Math.floor(Math.log10(Math.max(bytes, 1)) / 3));
+  return `${(bytes / 1000 ** power).toFixed(power ? 1 : 0)} ${["B", "kB", "MB", "GB", "TB"][power]}`;
+}
+
 function nameCell(study) {
   const link = make("a", { href: addressOf(study), textContent: nameOf(study), title: study.label.note });
   return make("span", {}, link, ...study.label.tags.map(tag => make("small", { className: "tag", textContent: tag })));
@@ -144,14 +150,15 @@ const columns = [
     head: "best value", key: study => study.best && study.best.objective,
     cell: bestOf,
   },
-  { head: "owner", isShown: hasCluster, key: study => study.label.by, cell: study => study.label.by.split("@")[0] || "–" },
+  { head: "owner", isShown: hasCluster, key: study => study.owner, cell: study => study.owner || "–" },
+  { head: "size", isShown: hasCluster, key: study => study.bytes, cell: sizeOf },
   {
     head: "slots", isShown: hasCluster, key: study => study.slots,
     cell: study => (study.slots === null ? "–" : make("span", { textContent: study.slots, title: `priority ${study.priority}` })),
   },
   { head: "location", isShown: hasCluster && !isNode, key: study => String(study.cluster), cell: study => (study.cluster ? "cluster" : "local") },
   { head: "started", key: study => study.began, cell: study => when(study.began) },
-  { head: "updated", isShown: !isNode, key: study => study.last, cell: study => when(study.last) },
+  { head: "updated", key: study => study.last, cell: study => when(study.last) },
   { head: "", key: () => 0, cell: archive },
 ].filter(({ isShown }) => isShown !== false);
 const show = table(document.getElementById("studies"), columns, [columns.findIndex(({ head }) => head === "started"), true], addressOf);

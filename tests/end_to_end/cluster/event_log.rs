@@ -36,7 +36,7 @@ fn event_log_records_users_and_following_survives_node_failure() {
     // The client prefers the first of its seeds.
     cluster.kill("node1");
     await_event(&mut events, "node-left", "node1");
-    let deleted = cluster.wallaby(&["delete", SMALL.name, "--yes"]).env("USER", "ben");
+    let deleted = cluster.wallaby(&["delete", SMALL.name, "--yes", "--force"]).env("USER", "ben");
     deleted.finish().expect(0);
     await_event(&mut events, "study-deleted", SMALL.name);
     let deleted = events.last().unwrap();

@@ -39,7 +39,10 @@ fn await_nodes(sandbox: &Sandbox, count: usize) {
 }
 
 fn assert_cluster_is_intact(sandbox: &Sandbox, format: u16) {
-    let run_ok = |line: &str| succeed(sandbox, &format!("{line} --cluster cluster")).out;
+    let run_ok = |line: &str| {
+        let words: Vec<&str> = line.split(' ').chain(["--cluster", "cluster"]).collect();
+        sandbox.wallaby(&words).env("USER", "operator").finish().expect(0).out
+    };
     assert_matches_fixture(sandbox, "finished", "finished --cluster cluster");
     assert_matches_fixture(sandbox, "paused", "paused --cluster cluster");
     // Fixtures from release 0.3 on also have these.

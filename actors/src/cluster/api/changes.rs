@@ -6,7 +6,7 @@ use super::caller::Caller;
 use super::context::ApiContext;
 use super::operations::{self, Request};
 use super::rejection::ApiRejection;
-use super::studies::{history, read_digest, study_named};
+use super::studies::{history, read_digest};
 use crate::cluster::upgrade::upgrade_required;
 use crate::scheduler::LeaderRequest;
 use axum::extract::{Path, Query, State};
@@ -73,7 +73,7 @@ async fn change_phase(
     event: Event,
     caller: Caller,
 ) -> Result<StatusCode, ApiRejection> {
-    let study = study_named(context, name)?;
+    let study = caller.study_to_change(context, name)?;
     let expected = format!("study {name:?} has ended, expected one that is running");
     send_event(context, study, event, caller, expected).await
 }
@@ -114,7 +114,7 @@ pub(super) async fn extend(
     JsonBody(budget): JsonBody<Budget>,
 ) -> Result<StatusCode, ApiRejection> {
     require(&context, Feature::of_budget(&budget))?;
-    let study = study_named(&context, &name)?;
+    let study = caller.study_to_change(&context, &name)?;
     let spec = history(&context)?
         .read(|catalog| Some(catalog.study(study)?.study.creation.spec.clone()))
         .ok_or_else(|| ApiRejection::no_study(&name))?;
@@ -142,7 +142,7 @@ pub(super) async fn enqueue(
         ApiRejection::new(StatusCode::BAD_REQUEST, error)
     };
     let config: Config = decode(&body).map_err(reject)?;
-    let study = study_named(&context, &name)?;
+    let study = caller.study_to_change(&context, &name)?;
     send_event(
         &context,
         study,
@@ -160,7 +160,7 @@ pub(super) async fn retry(
     JsonBody(trials): JsonBody<Vec<TrialId>>,
 ) -> Result<StatusCode, ApiRejection> {
     require(&context, [Feature::Retry])?;
-    let study = study_named(&context, &name)?;
+    let study = caller.study_to_change(&context, &name)?;
     send_event(&context, study, Event::RetryWanted(trials), caller, cancelled(&name)).await
 }
 
@@ -177,7 +177,7 @@ pub(super) async fn steer(
         return Err(ApiRejection::new(StatusCode::BAD_REQUEST, error));
     };
     let key = idempotency.key()?;
-    let id = study_named(&context, &name)?;
+    let id = caller.study_to_change(&context, &name)?;
     super::studies::load(&context, id).await?;
     let check = |study: &Study| match key {
         Some(key) if study.idempotency_keys.contains(&key) => None,
@@ -214,7 +214,7 @@ pub(super) async fn remove(
     Path(name): Path<String>,
     caller: Caller,
 ) -> Result<StatusCode, ApiRejection> {
-    let study = study_named(&context, &name)?;
+    let study = caller.study_to_change(&context, &name)?;
     if context.mutate(|reply| caller.attribute(LeaderRequest::Remove { study, reply })).await? {
         return Ok(StatusCode::NO_CONTENT);
     }
@@ -229,7 +229,7 @@ pub(super) async fn prioritise(
     JsonBody(request): JsonBody<PriorityBody>,
 ) -> Result<StatusCode, ApiRejection> {
     let priority = checked_priority(request.priority)?;
-    let study = study_named(&context, &name)?;
+    let study = caller.study_to_change(&context, &name)?;
     let request = |reply| caller.attribute(LeaderRequest::Prioritise { study, priority, reply });
     context.mutate(request).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -20,7 +20,7 @@ pub(super) async fn label(
     caller: Caller,
     JsonBody(change): JsonBody<LabelChange>,
 ) -> Result<StatusCode, ApiRejection> {
-    let study = study_named(&context, &name)?;
+    let study = caller.study_to_change(&context, &name)?;
     let request = |reply| caller.attribute(LeaderRequest::Label { study, change, reply });
     match context.mutate(request).await? {
         true => Ok(StatusCode::NO_CONTENT),

@@ -4,9 +4,11 @@
 use super::super::api_types::{
     BestInfo, CauseInfo, FailureGroup, MirrorInfo, RunningInfo, StudyInfo, StudyPhase, UnitInfo,
 };
+use super::caller::Caller;
 use super::context::ApiContext;
 use super::rejection::ApiRejection;
 use crate::cluster::api_types::ExcludedNode;
+use crate::directory::keys;
 use crate::history::History;
 use crate::scheduler::{LeaderRequest, ReplicaDeficit};
 use axum::extract::{Path, State};
@@ -30,12 +32,15 @@ pub(super) fn history(context: &ApiContext) -> Result<&History, ApiRejection> {
 
 pub(super) async fn list(
     State(context): State<ApiContext>,
+    caller: Caller,
 ) -> Result<Json<Vec<StudyInfo>>, ApiRejection> {
     let history = history(&context)?;
     let leader_state = LeaderState::fetch(&context).await;
     let infos = history.read(|catalog| {
         let studies = catalog.studies();
-        studies.map(|(id, listed)| info(catalog, id, listed, &leader_state)).collect::<Vec<_>>()
+        studies
+            .map(|(id, listed)| info(catalog, id, listed, &leader_state, &caller))
+            .collect::<Vec<_>>()
     });
     Ok(Json(infos))
 }
@@ -43,11 +48,14 @@ pub(super) async fn list(
 pub(super) async fn show(
     State(context): State<ApiContext>,
     Path(name): Path<String>,
+    caller: Caller,
 ) -> Result<Json<StudyInfo>, ApiRejection> {
     let history = history(&context)?;
     let leader_state = LeaderState::fetch(&context).await;
     let found = history.read(|catalog| {
-        catalog.study_by_name(&name).map(|(id, listed)| info(catalog, id, listed, &leader_state))
+        catalog
+            .study_by_name(&name)
+            .map(|(id, listed)| info(catalog, id, listed, &leader_state, &caller))
     });
     Ok(Json(found.ok_or_else(|| unknown_study(&context, &name))?))
 }
@@ -83,6 +91,7 @@ struct LeaderState {
     no_quorum: Option<StallCause>,
     idle: BTreeMap<StudyId, (u32, Vec<String>)>,
     mirror: Option<MirrorInfo>,
+    clean_after_millis: Option<u64>,
 }
 
 impl LeaderState {
@@ -95,6 +104,9 @@ impl LeaderState {
             slow: context.query(LeaderRequest::SlowNodes).await.unwrap_or_default(),
             idle: context.query(LeaderRequest::IdleSlots).await.unwrap_or_default(),
             mirror: super::mirror::info(context),
+            clean_after_millis: context
+                .leader_listing()
+                .and_then(|it| it.number(keys::CLEAN_AFTER)),
             no_quorum: no_quorum_cause(&context.voter_liveness()),
         }
     }
@@ -142,8 +154,11 @@ fn info(
     id: StudyId,
     listed: &CatalogEntry,
     leader_state: &LeaderState,
+    caller: &Caller,
 ) -> StudyInfo {
     let study = &listed.study;
+    let cleanable = study.cleanable();
+    let clean_after = leader_state.clean_after_millis.filter(|_| !cleanable.is_empty());
     let (phase, cause) = match &study.phase {
         Phase::Running => (StudyPhase::Running, None),
         Phase::Paused(cause) => (StudyPhase::Paused, Some(pause_reason(cause))),
@@ -196,6 +211,11 @@ fn info(
             && !leader_state.running.iter().any(|(study, ..)| *study == id),
         curve: study.best_so_far(),
         created_at: listed.created.0,
+        updated_at: Some(listed.updated.0),
+        bytes_stored: Some(study.stored_bytes()),
+        cleanable: Some((cleanable.len() as u64, cleanable.values().sum())),
+        cleaned_at: clean_after.map(|after| listed.updated.0.saturating_add(after)),
+        is_foreign: caller.is_stranger_to(listed),
         records: listed.records,
     }
 }

@@ -41,6 +41,7 @@ pub(super) async fn encrypt(
 
 pub(super) async fn plan(
     State(context): State<ApiContext>,
+    caller: Caller,
     JsonBody(request): JsonBody<PlanRequest>,
 ) -> Result<Json<PlanResponse>, ApiRejection> {
     let mut blobs = Vec::with_capacity(request.blobs.len());
@@ -53,7 +54,7 @@ pub(super) async fn plan(
         Some(listed.study.creation.fingerprint)
     });
     if study.is_some_and(|known| known != fingerprint) {
-        return Err(name_taken(&request.name));
+        return Err(history(&context)?.read(|catalog| caller.name_taken(catalog, &request.name)));
     }
     let planned = context.query(|reply| LeaderRequest::Plan { blobs, reply }).await?;
     let holder = |id: &NodeId| {
@@ -95,14 +96,19 @@ pub(super) async fn submit(
     creation.check().map_err(|error| bad(format!("not a study that can be run: {error}")))?;
     require(&context, Feature::of_creation(&creation))?;
     let priority = checked_priority(submission.priority.unwrap_or(DEFAULT_PRIORITY))?;
+    if creation.revision.is_some() {
+        caller.study_to_change(&context, &name)?;
+    }
     let held = find_data(&context, &creation).await?;
     let creation = Box::new(creation);
     let request =
-        |reply| caller.attribute(LeaderRequest::Submit { creation, priority, held, reply });
+        |reply| caller.clone().attribute(LeaderRequest::Submit { creation, priority, held, reply });
     let (status, id) = match context.mutate(request).await? {
         Submitted::Created(id) => (StatusCode::CREATED, id),
         Submitted::Existing(id) => (StatusCode::OK, id),
-        Submitted::NameTaken => return Err(name_taken(&name)),
+        Submitted::NameTaken => {
+            return Err(history(&context)?.read(|it| caller.name_taken(it, &name)));
+        }
         Submitted::RevisionRejected(why) => {
             return Err(bad(format!("{name:?} cannot be revised: {why}")));
         }
@@ -155,12 +161,4 @@ async fn find_blob(context: ApiContext, digest: Digest, nodes: Vec<NodeId>) -> O
         }
     }
     None
-}
-
-fn name_taken(name: &str) -> ApiRejection {
-    let error = format!(
-        "a different study named {name:?} exists: its study file, its seed, its code or its data differs; choose \
-         another name with --name"
-    );
-    ApiRejection::new(StatusCode::CONFLICT, error)
 }

@@ -123,6 +123,22 @@ pub struct StudyInfo {
     pub curve: Vec<(u32, f64)>,
     /// When it was created, in milliseconds since the epoch.
     pub created_at: u64,
+    /// The time of its last record, in milliseconds since the epoch. Releases before 0.6 leave out this and the
+    /// next four fields.
+    #[serde(default)]
+    pub updated_at: Option<u64>,
+    /// The size of one copy of its data, code and checkpoints.
+    #[serde(default)]
+    pub bytes_stored: Option<u64>,
+    /// The checkpoints among those that `wallaby clean` would delete: their number and their size.
+    #[serde(default)]
+    pub cleanable: Option<(u64, u64)>,
+    /// When `cluster.clean_after` deletes them, in milliseconds since the epoch.
+    #[serde(default)]
+    pub cleaned_at: Option<u64>,
+    /// Whether it belongs to another user than the one who asks.
+    #[serde(default)]
+    pub is_foreign: bool,
     /// How many records it has.
     pub records: u64,
 }
