@@ -240,7 +240,7 @@ pub fn main(registry: Registry) -> ExitCode {
         Command::Verify(args) => verify::verify(&args, &registry),
         Command::Simulate(args) => simulate::simulate(&args),
         Command::Bench(args) => bench::bench(&args, &registry),
-        Command::Clean(args) => clean::clean(&args),
+        Command::Clean(args) => clean::clean(&args, &registry),
         Command::Completions(args) => completions::completions(&args),
         Command::Man(args) => man::man(&args),
         Command::Cluster(args) => cluster_init::cluster(&args),

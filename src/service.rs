@@ -9,6 +9,7 @@ pub(crate) mod ask_tell;
 mod budget;
 mod cache;
 mod changes;
+mod cleaning;
 mod cluster_study;
 mod eligibility;
 mod ensure;
@@ -35,6 +36,7 @@ mod weights;
 
 pub(crate) use admin::{MemberChange, new_token, voters};
 pub(crate) use changes::Accepted;
+pub(crate) use cleaning::Cleanable;
 pub(crate) use eligibility::{idle_slots, labels_text};
 pub(crate) use ensure::Ensured;
 pub(crate) use export::{Exported, TemporaryDownload};

@@ -1,7 +1,9 @@
 //! The mirror of a local run. The run folder notes where it is, so that `resume` and `extend` write it too.
 
+mod cleaning;
 mod restoring;
 
+pub(crate) use cleaning::{MirrorCleaning, mirror_of, mirrors_under};
 pub(crate) use restoring::restore_runs;
 
 use super::folder::{FolderError, RunFolder, TENSORBOARD, TRIAL_FOLDERS, resume_command};

@@ -52,6 +52,8 @@ pub(crate) enum LeaderRequest {
     WebhookNotified { study: StudyId, notification: WebhookNotification, reply: Reply<()> },
     /// Remove a study; replies `false` if it has not ended.
     Remove { study: StudyId, reply: Reply<bool> },
+    /// Clean a study; replies `false` if it has not ended.
+    Clean { study: StudyId, reply: Reply<bool> },
     /// Record an operator's membership change.
     ChangeMembers { order: MembershipCommand, reply: Reply<()> },
     /// Add, replace or remove a dashboard user.
@@ -187,6 +189,14 @@ impl SchedulerState {
                 self.handle_event(ClusterEvent::Removed(study));
                 let removed = self.leader.coordinator().is_removed(study);
                 self.when_durable(move || reply.send(removed).unwrap_or_default());
+            }
+            LeaderRequest::Clean { study, reply } => {
+                self.handle_event(ClusterEvent::Cleaned(study));
+                let found = self.leader.coordinator().studies().find(|(id, _)| *id == study);
+                let is_clean = found.is_some_and(|(_, it)| {
+                    matches!(it.phase, Phase::Ended(_)) && it.cleanable().is_empty()
+                });
+                self.when_durable(move || reply.send(is_clean).unwrap_or_default());
             }
             LeaderRequest::ChangeMembers { order, reply } => {
                 self.handle_event(ClusterEvent::MembersOrdered(order));

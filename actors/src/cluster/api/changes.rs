@@ -222,6 +222,19 @@ pub(super) async fn remove(
     Err(ApiRejection::new(StatusCode::CONFLICT, error))
 }
 
+pub(super) async fn clean(
+    State(context): State<ApiContext>,
+    Path(name): Path<String>,
+    caller: Caller,
+) -> Result<StatusCode, ApiRejection> {
+    require(&context, [Feature::Cleaning])?;
+    let study = caller.study_to_change(&context, &name)?;
+    if context.mutate(|reply| caller.attribute(LeaderRequest::Clean { study, reply })).await? {
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    Err(ApiRejection::new(StatusCode::CONFLICT, format!("study {name:?} has not ended")))
+}
+
 pub(super) async fn prioritise(
     State(context): State<ApiContext>,
     Path(name): Path<String>,

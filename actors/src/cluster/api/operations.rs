@@ -199,6 +199,11 @@ operations! {
             = DELETE "/v1/studies/{name}" => leader(changes::remove),
             verify "wallaby status {name}";
     }
+    CleanStudy, Some(User), "Deletes the checkpoints that an ended cluster study does not keep" {
+        fn clean_study(name) -> ()
+            = PUT "/v1/studies/{name}/cleaned" => leader(changes::clean),
+            verify "wallaby clean {name}";
+    }
     Predict, Some(User), "The best model's predictions for the given rows, as CSV" {
         rest post("/studies/{study}/predict").limited_by(Pool::Heavy);
     }
