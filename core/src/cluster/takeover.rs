@@ -121,9 +121,10 @@ impl Watch {
 /// Whether it is `me`'s turn to take over, `overdue_millis` after the operator's waiting time has ended.
 /// `alive` includes `me`, and the new cluster needs `voters` nodes.
 fn is_due(me: NodeId, alive: &[Survivor], voters: u32, overdue_millis: u64) -> bool {
-    // Only a voter can tell how far the mirror is behind.
-    let has_voter = alive.iter().any(|it| it.votes);
-    let mut candidates: Vec<_> = alive.iter().filter(|it| it.votes || !has_voter).collect();
+    // Only a journal tells how far the mirror is behind. A deposed leader has one, and may still hold the lease.
+    let has_journal = |it: &Survivor| it.votes || it.leads;
+    let has_none = !alive.iter().any(has_journal);
+    let mut candidates: Vec<_> = alive.iter().filter(|it| has_journal(it) || has_none).collect();
     candidates.sort_by_key(|it| (!it.leads, it.node));
     let turn = candidates.iter().position(|it| it.node == me);
     alive.len() >= voters as usize

@@ -78,3 +78,8 @@ fn the_mirror_has_one_history_and_superseded_clusters_stop() {
         (0..500).map(|seed| simulate(seed).unwrap_or_else(|failure| panic!("{failure}")));
     assert!(restores.filter(|count| *count > 1).count() > 50);
 }
+
+#[test]
+fn a_former_leader_that_no_longer_votes_gives_up_its_lease() {
+    simulate(7_007_232).unwrap();
+}
