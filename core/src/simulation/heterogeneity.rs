@@ -103,12 +103,13 @@ impl World {
     }
 
     /// A trial may fail because of a broken machine only if faults could have removed all other
-    /// machines.
-    pub(super) fn is_failure_excused(&self, trial: &Trial) -> bool {
+    /// machines that its study selects.
+    pub(super) fn is_failure_excused(&self, plan: &StudyPlan, trial: &Trial) -> bool {
         let failed_on_broken_machine = matches!(&trial.end, Some(TrialEnd::Failed(Failure::Refused(error))) if error == BROKEN);
         let broken = self.scenario.unequal.broken.map(|(machine, _)| machine);
-        let mut machines = self.scenario.machines.iter().enumerate();
+        let machines = self.scenario.machines.iter().enumerate();
         let has_other = machines
+            .filter(|(index, _)| index % 2 == 0 || !plan.selects_zone)
             .any(|(machine_index, spec)| Some(machine_index) != broken && spec.joins_at == 0);
         failed_on_broken_machine && !(self.is_fault_free() && has_other)
     }

@@ -68,7 +68,7 @@ pub(super) fn check_study(world: &World, id: StudyId, listed: &CatalogEntry) -> 
         return Err(format!("{} trials of {expected}", study.trials.len()));
     }
     check_decisions(journal).map_err(|mismatch| mismatch.to_string())?;
-    let mut trials = study.trials.iter().filter(|trial| !world.is_failure_excused(trial));
+    let mut trials = study.trials.iter().filter(|trial| !world.is_failure_excused(plan, trial));
     trials.try_for_each(|trial| check_trial(plan, study, trial))
 }
 
