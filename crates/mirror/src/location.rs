@@ -1,6 +1,7 @@
 //! The operations that a mirror needs, on a bucket or a folder.
 
 use crate::silence::InFlight;
+use crate::volume::{note_volume, require_same_volume};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
@@ -123,7 +124,10 @@ impl Location {
     /// Creates a folder. [`Location::put`] creates only those directly in it.
     pub(crate) fn create(&self) -> io::Result<()> {
         match self {
-            Self::Folder(path) => atomic_file::create_folder(path),
+            Self::Folder(path) => {
+                require_same_volume(path)?;
+                atomic_file::create_folder(path).inspect(|()| note_volume(path))
+            }
             Self::Bucket { .. } => Ok(()),
         }
     }
@@ -139,6 +143,7 @@ impl Location {
             }
             Self::Folder(path) => {
                 // A volume that is unmounted meanwhile must not be replaced by folders on the disk below.
+                require_same_volume(path)?;
                 path.parent().map(fs::metadata).transpose()?;
                 atomic_file::create_folder(path)?;
                 let mut file = AtomicFile::create(

@@ -1,10 +1,41 @@
 //! Tells a folder on a volume that is not mounted from an empty mirror.
 
 use crate::Location;
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+/// The mirrors that this process has written, with the devices that they were on.
+static WRITTEN: Mutex<BTreeMap<PathBuf, u64>> = Mutex::new(BTreeMap::new());
+
+/// Remembers which volume a mirror's folder is on.
+pub(crate) fn note_volume(folder: &Path) {
+    let mut written = WRITTEN.lock().unwrap_or_else(PoisonError::into_inner);
+    written.extend(device(folder).map(|device| (folder.to_owned(), device)));
+}
+
+/// Fails if `path` is in a mirror that has vanished with its volume. The disk below must not get a new one.
+pub(crate) fn require_same_volume(path: &Path) -> io::Result<()> {
+    let written = WRITTEN.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let is_empty = |folder: &Path| fs::read_dir(folder).map_or(true, |mut it| it.next().is_none());
+    let has_vanished = |(folder, before): &(&PathBuf, &u64)| {
+        path.starts_with(folder) && device(folder) != Some(**before) && is_empty(folder)
+    };
+    written.iter().find(has_vanished).map_or(Ok(()), |(folder, _)| {
+        Err(io::Error::other(format!(
+            "the volume of {} is no longer mounted: mount it, or restart Wallaby to start a new mirror there",
+            folder.display()
+        )))
+    })
+}
+
+/// The device of its nearest existing ancestor.
+fn device(path: &Path) -> Option<u64> {
+    path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()))
+}
 
 impl Location {
     /// Fails for a folder whose parent is missing, or whose volume is in `/etc/fstab` and not mounted.
@@ -29,7 +60,6 @@ impl Location {
 
     /// Whether it is a folder on the file system of `path`, and would be lost with it.
     pub fn shares_disk_with(&self, path: &Path) -> bool {
-        let device = |path: &Path| path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
         matches!(self, Self::Folder(own) if device(own).is_some() && device(own) == device(path))
     }
 }
@@ -54,6 +84,21 @@ fn unmounted(path: &Path, listed: &str, mounted: &str) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mirror_that_has_vanished_with_its_volume_is_not_begun_again() {
+        let point = tempfile::tempdir().unwrap();
+        let (folder, location) = (point.path().join("m"), Location::Folder(point.path().join("m")));
+        location.create().unwrap();
+        fs::remove_dir(&folder).unwrap();
+        location.create().unwrap();
+        *WRITTEN.lock().unwrap().get_mut(&folder).unwrap() += 1;
+        assert!(location.create().unwrap_err().to_string().contains("no longer mounted"));
+        assert!(location.join("heads").put("a", b"").is_err());
+        // A volume that is mounted again may have another number.
+        fs::create_dir(folder.join("heads")).unwrap();
+        location.join("heads").put("a", b"").unwrap();
+    }
 
     #[test]
     fn a_listed_volume_must_be_mounted() {
