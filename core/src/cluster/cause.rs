@@ -64,6 +64,8 @@ pub enum StallCause {
         priority: u32,
         /// The other studies' names and priorities.
         others: Vec<(String, u32)>,
+        /// Slots are free, but lack the CPUs, GPUs or memory for one of its trials.
+        lacks_resources: bool,
         /// Why they keep their slots, each with the study's name.
         waits: BTreeSet<(SlotWait, String)>,
     },
@@ -241,12 +243,14 @@ impl fmt::Display for StallCause {
             StallCause::NoLabels { selector } => {
                 write!(f, "no live node has the labels {selector}")
             }
-            StallCause::NoFreeSlot { priority, others, waits, .. } => {
+            StallCause::NoFreeSlot { priority, others, waits, lacks_resources, .. } => {
+                let what =
+                    if *lacks_resources { "the resources that it needs" } else { "all slots" };
                 let others =
                     others.iter().map(|(name, weight)| format!("{name} (priority {weight})"));
                 let others: Vec<String> = others.collect();
                 let others = join_names(&others, "and");
-                write!(f, "all slots are used by {others}; this study has priority {priority}")?;
+                write!(f, "{what} are used by {others}; this study has priority {priority}")?;
                 let mut listed = waits.iter().take(LISTED_NAMES_MAX);
                 listed.try_for_each(|(wait, other)| write!(f, "; {other} {}", wait_text(*wait)))
             }
@@ -274,7 +278,7 @@ fn wait_text(wait: SlotWait) -> &'static str {
         SlotWait::Rest => "is preempted later, so that restarts take little of its time",
         SlotWait::Unproven => "is not preempted, since its program has not been seen to resume",
         SlotWait::CannotResume => {
-            "is not preempted, since its program cannot resume or has saved nothing"
+            "is not preempted, since its program cannot resume (see model.resumes) or has not yet reported with a save"
         }
         SlotWait::NotAllowed => {
             "is not preempted, since it has neither the edition nor run.preemptible"

@@ -92,7 +92,8 @@ impl<C> Encode<C> for EventLogEntry {
                 Some(older),
                 EventKind::MirrorChanged { .. }
                 | EventKind::MirrorRestored { .. }
-                | EventKind::StudyCleaned { .. },
+                | EventKind::StudyCleaned { .. }
+                | EventKind::TrialPreempted { .. },
             ) => (older, None, None, Some(what)),
             (Some(older), EventKind::CopyCorrupt { .. }) => (older, None, Some(what), None),
             (Some(older), _) => (older, Some(what), None, None),

@@ -67,13 +67,20 @@ pub(super) struct Preemption {
     /// When each trial's process started. One of an earlier leader counts from `since`.
     started: BTreeMap<TrialId, Timestamp>,
     since: Timestamp,
-    /// The cost of the restarts so far.
+    /// The restarts so far, and their cost.
+    restarts: usize,
     spent_millis: u64,
 }
 
 impl Preemption {
     pub(super) fn new(now: Timestamp) -> Self {
-        Self { asked: BTreeMap::new(), started: BTreeMap::new(), since: now, spent_millis: 0 }
+        Self {
+            asked: BTreeMap::new(),
+            started: BTreeMap::new(),
+            since: now,
+            restarts: 0,
+            spent_millis: 0,
+        }
     }
 
     pub(super) fn is_asked(&self, trial: TrialId) -> bool {
@@ -146,12 +153,13 @@ impl Engine {
     pub(crate) fn can_afford(&self, planned_millis: u64, each_millis: u64) -> bool {
         let running = self.running.all().map(|it| self.now.millis_since(it.started));
         let earned = (self.study.compute_millis + running.sum::<u64>()) / COST_RATIO;
-        let initial = each_millis * self.view.slots_len() as u64;
-        self.preemption.spent_millis + planned_millis <= earned.max(initial)
+        let initial = self.view.slots_len().saturating_sub(self.preemption.restarts) as u64;
+        planned_millis <= each_millis * initial
+            || self.preemption.spent_millis + planned_millis <= earned
     }
 
-    /// Asks these trials to leave their slots, and no longer any other.
-    pub(crate) fn preempt(&mut self, trials: &BTreeSet<TrialId>, now: Timestamp) {
+    /// Asks these trials to leave their slots, and no longer any other. Returns those that had not been asked.
+    pub(crate) fn preempt(&mut self, trials: &BTreeSet<TrialId>, now: Timestamp) -> Vec<TrialId> {
         self.now = self.now.max(now);
         for trial in self.preemption.asked.keys().copied().collect::<Vec<_>>() {
             if !self.has_process(trial) {
@@ -159,6 +167,7 @@ impl Engine {
             }
         }
         self.preemption.asked.retain(|trial, _| trials.contains(trial));
+        let new = trials.iter().copied().filter(|it| !self.preemption.is_asked(*it)).collect();
         for &trial in trials {
             let asked_at = self.preemption.asked.get(&trial);
             let is_due = asked_at.is_none_or(|at| self.now.millis_since(*at) >= REPEAT_MILLIS);
@@ -171,6 +180,7 @@ impl Engine {
                 self.evict(trial);
             }
         }
+        new
     }
 
     pub(super) fn note_new_process(&mut self, trial: TrialId) {
@@ -180,6 +190,7 @@ impl Engine {
 
     fn charge_restart(&mut self, id: TrialId) {
         if self.preemption.asked.remove(&id).is_some() {
+            self.preemption.restarts += 1;
             self.preemption.spent_millis += self.study.trial(id).map_or(0, restart_millis);
         }
     }

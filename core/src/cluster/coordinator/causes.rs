@@ -192,12 +192,14 @@ impl Coordinator {
             return Some(StallCause::NoOpenNode { draining, silent });
         }
         let mut others: BTreeMap<StudyId, Vec<SlotId>> = BTreeMap::new();
+        let mut lacks_resources = false;
         for (node, host) in compatible.iter().filter(|(_, host)| open(host) && study.fits_on(host))
         {
             let occupants = self.occupants(*node, host);
             if self.has_room(id, host, &occupants) {
                 return None;
             }
+            lacks_resources |= occupants.len() < host.slots as usize;
             for (other, slot) in occupants.into_iter().filter(|(other, _)| *other != id) {
                 others.entry(other).or_default().extend(slot);
             }
@@ -212,6 +214,7 @@ impl Coordinator {
             study: name(id)?,
             priority: study.priority,
             others: others.keys().filter_map(with_priority).collect(),
+            lacks_resources,
             waits: others.iter().filter_map(wait).collect(),
         })
     }

@@ -31,6 +31,7 @@ enum Topic {
     Excluded(u32),
     Data(u32),
     Mirror(bool),
+    Preempted(u32),
 }
 
 impl Topic {
@@ -47,6 +48,7 @@ impl Topic {
                 Some(Topic::Excluded(checksum(&[study, name, event.kind()])))
             }
             EventKind::MirrorChanged { problem } => Some(Topic::Mirror(problem.is_some())),
+            EventKind::TrialPreempted { study, .. } => Some(Topic::Preempted(checksum(&[study]))),
             // User actions are rare and all matter, so they are never suppressed.
             _ => None,
         }
@@ -248,6 +250,8 @@ impl Coordinator {
                 if self.event_recorder.present.get(node) == Some(&here) {
                     return;
                 }
+                // After a restore, a name comes back with another identity. Its former one has left before that.
+                self.log_silent_nodes(|other, own| other != *node && own == name);
                 self.event_recorder.present.insert(*node, here);
             }
             EventKind::NodeLeft { node, boot: incarnation, why, .. } => {
@@ -289,17 +293,23 @@ impl Coordinator {
         }
     }
 
+    /// Logs as gone those of these nodes that the event log has as present, and this leader does not know.
+    fn log_silent_nodes(&mut self, is_meant: impl Fn(NodeId, &str) -> bool) {
+        let present = self.event_recorder.present.iter();
+        let silent =
+            present.filter(|(id, (_, name))| is_meant(**id, name) && !self.hosts.contains(**id));
+        for (node, (boot, name)) in silent.map(|(id, it)| (*id, it.clone())).collect::<Vec<_>>() {
+            self.log_event(
+                EventKind::NodeLeft { node, boot, name, why: LeaveReason::Silent },
+                None,
+            );
+        }
+    }
+
     /// Logs summaries of suppressed events, and the nodes that left while there was no leader.
     pub(super) fn log_due_entries(&mut self) {
         if self.event_recorder.missing_at.take_if(|at| *at <= self.now).is_some() {
-            let mut missing = self.event_recorder.present.clone();
-            missing.retain(|node, _| !self.hosts.contains(*node));
-            for (node, (incarnation, name)) in missing {
-                self.log_event(
-                    EventKind::NodeLeft { node, boot: incarnation, name, why: LeaveReason::Silent },
-                    None,
-                );
-            }
+            self.log_silent_nodes(|_, _| true);
         }
         while let Some(entry) = self.event_recorder.next_summary(self.now) {
             self.batches.push(ClusterRecord::Noted(entry));

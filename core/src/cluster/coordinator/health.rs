@@ -71,6 +71,8 @@ impl Coordinator {
             "it does not respond to the leader"
         } else if !study.is_compatible(host) {
             "it has another device or numerics class"
+        } else if !host.has_labels_for(&study.study().creation.spec) {
+            "it lacks a label that `resources.labels` names"
         } else if !study.fits_on(host) && host.capacity.is_none() {
             "it runs no user code without `node.python`"
         } else if !study.fits_on(host) {

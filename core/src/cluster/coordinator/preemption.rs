@@ -2,9 +2,13 @@
 //!
 //! Each review chooses anew, and prefers the processes that have already been asked. A freed slot then goes to
 //! the study that is furthest below its share, like any other.
+//!
+//! Shares count slots. Where a study waits for something scarcer, such as a GPU or a labelled node, a study within
+//! its share must make way too, by the same comparison of priorities. What it frees is reserved.
 
 use super::Coordinator;
 use super::host::Host;
+use crate::cluster::event_log::EventKind;
 use crate::cluster::record::StudyId;
 use crate::compat::Feature;
 use crate::engine::{Engine, SlotWait, Tenant};
@@ -18,7 +22,7 @@ const REVIEW_MILLIS: u64 = 250;
 pub(super) struct Preemptions {
     /// The operator lets every study be preempted.
     pub(super) is_ordered: bool,
-    /// A node on which several processes leave for one trial of this study.
+    /// A node on which processes leave for a trial of this study, and others could take their place first.
     pub(super) reservation: Option<(StudyId, NodeId)>,
     /// As of the last review.
     shares: BTreeMap<StudyId, usize>,
@@ -33,6 +37,14 @@ struct Plan {
     /// The studies that occupy each node that the plan has changed, with the slots of those that are there now.
     nodes: BTreeMap<NodeId, Vec<(StudyId, Option<SlotId>)>>,
     reservation: Option<(StudyId, NodeId)>,
+}
+
+/// How many slots a study keeps for certain. A later variant is tried if the earlier ones free nothing.
+#[derive(Clone, Copy, PartialEq)]
+enum Floor {
+    Share,
+    OneSlot,
+    Nothing,
 }
 
 impl Coordinator {
@@ -51,10 +63,13 @@ impl Coordinator {
         self.preemptions.reservation = plan.reservation;
         for id in self.studies.live_ids() {
             let (trials, _) = plan.leaving.remove(&id).unwrap_or_default();
-            if let Some(engine) = self.studies.engine_mut(id) {
-                engine.preempt(&trials, self.now);
-            }
+            let Some(engine) = self.studies.engine_mut(id) else { continue };
+            let newly_asked = engine.preempt(&trials, self.now);
+            let study = engine.study().creation.spec.name.clone();
             self.drain_engine(id);
+            for TrialId(trial) in newly_asked {
+                self.log_event(EventKind::TrialPreempted { study: study.clone(), trial }, None);
+            }
         }
     }
 
@@ -87,9 +102,11 @@ impl Coordinator {
                 let first = self.candidates(id, &occupants).first().map(|(.., it)| preference(it));
                 (!self.has_room(id, host, &occupants), first)
             });
-            for (node, host) in hosts {
-                while needed > 0 && self.make_room(id, node, host, &mut plan) {
-                    needed -= 1;
+            for floor in [Floor::Share, Floor::OneSlot, Floor::Nothing] {
+                for &(node, host) in &hosts {
+                    while needed > 0 && self.make_room(id, (node, host), floor, &mut plan) {
+                        needed -= 1;
+                    }
                 }
             }
         }
@@ -139,7 +156,13 @@ impl Coordinator {
     }
 
     /// Plans one more trial of a study on a node. Returns false, and changes nothing, if too few can leave.
-    fn make_room(&self, id: StudyId, node: NodeId, host: &Host, plan: &mut Plan) -> bool {
+    fn make_room(
+        &self,
+        id: StudyId,
+        (node, host): (NodeId, &Host),
+        floor: Floor,
+        plan: &mut Plan,
+    ) -> bool {
         let occupants =
             plan.nodes.get(&node).cloned().unwrap_or_else(|| self.occupants(node, host));
         let without = |chosen: &[(StudyId, SlotId, Tenant)]| {
@@ -149,8 +172,10 @@ impl Coordinator {
         let (mut candidates, mut chosen) =
             (self.candidates(id, &occupants).into_iter(), Vec::new());
         while !self.has_room(id, host, &without(&chosen)) {
+            let has_free_slot = without(&chosen).len() < host.slots as usize;
+            let floor = if has_free_slot || self.is_confined(id) { floor } else { Floor::Share };
             match candidates
-                .find(|(study, _, tenant)| self.may_take(id, *study, tenant, plan, &chosen))
+                .find(|(study, _, it)| self.may_take(id, (*study, it), floor, plan, &chosen))
             {
                 Some(next) => chosen.push(next),
                 None => return false,
@@ -165,8 +190,11 @@ impl Coordinator {
         }
         plan.nodes.insert(node, [without(&chosen), vec![(id, None)]].concat());
         plan.held.entry(id).and_modify(|held| *held += 1);
-        let is_kept = self.preemptions.reservation == Some((id, node)) && !chosen.is_empty();
-        plan.reservation = plan.reservation.or((chosen.len() > 1 || is_kept).then_some((id, node)));
+        let is_contested = chosen.len() > 1
+            || floor != Floor::Share
+            || self.preemptions.reservation == Some((id, node));
+        plan.reservation =
+            plan.reservation.or((is_contested && !chosen.is_empty()).then_some((id, node)));
         for (study, _, tenant) in chosen {
             plan.held.entry(study).and_modify(|held| *held -= 1);
             let (trials, millis) = plan.leaving.entry(study).or_default();
@@ -176,24 +204,27 @@ impl Coordinator {
         true
     }
 
+    /// Whether a study's labels or resources rule out some of the slots that the shares count.
+    fn is_confined(&self, id: StudyId) -> bool {
+        let mut hosts = self.hosts.iter().filter(|(_, host)| host.slots > 0);
+        self.studies.get(id).is_some_and(|study| hosts.any(|(_, host)| !study.fits_on(host)))
+    }
+
     /// Whether `claimant` has the better claim to the slot of a process of `study`, after those in `chosen`.
     fn may_take(
         &self,
         claimant: StudyId,
-        study: StudyId,
-        tenant: &Tenant,
+        (study, tenant): (StudyId, &Tenant),
+        floor: Floor,
         plan: &Plan,
         chosen: &[(StudyId, SlotId, Tenant)],
     ) -> bool {
         let chosen =
             chosen.iter().filter(|(other, ..)| *other == study).map(|(.., it)| it.restart_millis);
         let held = plan.held.get(&study).map_or(0, |held| held - chosen.clone().count());
-        // Shares are of all slots, so a study within its own may fill the few nodes that another can use.
-        let is_confined = self
-            .studies
-            .get(claimant)
-            .is_some_and(|it| it.study().creation.spec.selector().is_some());
-        let has_spare = held > self.share_of(study) || is_confined && held > 1;
+        let has_spare = held > self.share_of(study)
+            || floor != Floor::Share && held > 1
+            || floor == Floor::Nothing && plan.held[&claimant] == 0;
         // Slots per weight, compared without division.
         let after = (plan.held[&claimant] + 1) * self.weight_of(study);
         let before = held * self.weight_of(claimant);
@@ -208,17 +239,19 @@ impl Coordinator {
         has_spare && (is_fairer || is_turn) && self.studies.engine(study).is_some_and(is_affordable)
     }
 
-    /// Why a study that is above its share has not given one of these slots to `claimant`.
+    /// Why a study has not given one of these slots to `claimant`.
     pub(super) fn slot_wait(
         &self,
         claimant: StudyId,
         study: StudyId,
         slots: &[SlotId],
     ) -> Option<SlotWait> {
-        let is_above = self.studies.engine(study)?.slots_held() > self.share_of(study);
+        let engine = self.studies.engine(study)?;
         let wait = |slot: &SlotId| match self.tenant(claimant, study, *slot)? {
             Ok(tenant) if tenant.is_asked => Some(SlotWait::NextSave),
-            Ok(_) => is_above.then_some(SlotWait::Rest),
+            Ok(Tenant { restart_millis, .. }) => {
+                (!engine.can_afford(restart_millis, restart_millis)).then_some(SlotWait::Rest)
+            }
             Err(wait) => Some(wait),
         };
         slots.iter().filter_map(wait).min()

@@ -31,9 +31,12 @@ impl Coordinator {
         let backlogged: BTreeSet<StudyId> = live.iter().copied().filter(wants_more).collect();
         let mut order = live.clone();
         let usage = |id: &StudyId| self.studies.get(*id)?.request().map(|_| claims[id].usage);
-        order.sort_by_key(|id| (running(*id) * 1000 / shares[id].max(1), usage(id), *id));
-        let mut starved = order.iter().filter(|id| running(**id) == 0 && shares[*id] > 0);
         let reservation = self.preemptions.reservation.filter(|(id, _)| claims.contains_key(id));
+        order.sort_by_key(|id| {
+            let has_reservation = reservation.is_some_and(|(own, _)| own == *id);
+            (!has_reservation, running(*id) * 1000 / shares[id].max(1), usage(id), *id)
+        });
+        let mut starved = order.iter().filter(|id| running(**id) == 0 && shares[*id] > 0);
         let reservation =
             reservation.or_else(|| starved.find_map(|id| Some((*id, self.node_to_reserve(*id)?))));
         for id in &order {

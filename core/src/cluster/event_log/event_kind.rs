@@ -258,6 +258,14 @@ pub enum EventKind {
         #[n(0)]
         study: String,
     },
+    /// A trial was asked to give up its slot to another study.
+    #[n(24)]
+    TrialPreempted {
+        #[n(0)]
+        study: String,
+        #[n(1)]
+        trial: u32,
+    },
 }
 
 impl EventKind {
@@ -267,6 +275,7 @@ impl EventKind {
             EventKind::NodeQuarantined { study, .. }
             | EventKind::NodeReadmitted { study, .. }
             | EventKind::NodeSlow { study, .. }
+            | EventKind::TrialPreempted { study, .. }
             | EventKind::CopyCorrupt { study, .. } => {
                 Some(EventKind::DataMoved { study: study.clone() })
             }
@@ -300,6 +309,7 @@ impl EventKind {
             EventKind::StudyEnqueued { .. } => "study-enqueued",
             EventKind::StudyDeleted { .. } => "study-deleted",
             EventKind::StudyCleaned { .. } => "study-cleaned",
+            EventKind::TrialPreempted { .. } => "trial-preempted",
             EventKind::UserChanged { .. } => "user-changed",
             EventKind::NodeQuarantined { .. } => "node-quarantined",
             EventKind::NodeReadmitted { .. } => "node-readmitted",
@@ -345,6 +355,7 @@ impl EventKind {
             | EventKind::NodeSlow { study, .. }
             | EventKind::CopyCorrupt { study, .. }
             | EventKind::StudyCleaned { study }
+            | EventKind::TrialPreempted { study, .. }
             | EventKind::StudyDeleted { study } => Some(study),
             _ => None,
         }
@@ -412,6 +423,9 @@ impl fmt::Display for EventKind {
                 "the cluster was restored from its mirror as of {seconds_old} s ago; later changes are lost"
             ),
             EventKind::StudyCleaned { study } => write!(f, "{study} was cleaned"),
+            EventKind::TrialPreempted { study, trial } => {
+                write!(f, "trial {trial} of {study} is preempted for another study")
+            }
             EventKind::StudyDeleted { study } => write!(f, "{study} was deleted"),
             EventKind::UserChanged { name, rights: Some(rights) } => {
                 write!(f, "{name} has the role {rights}")

@@ -156,6 +156,7 @@ fn starved_study_lists_the_studies_that_occupy_the_slots() {
     let others = vec![("other".to_owned(), 40)];
     let taken = StallCause::NoFreeSlot {
         waits: Default::default(),
+        lacks_resources: false,
         study: study_name,
         priority: DEFAULT_PRIORITY,
         others,
