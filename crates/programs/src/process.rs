@@ -75,6 +75,8 @@ pub(crate) struct Process {
     is_asked_to_stop: bool,
     /// After SIGTERM it counts as running while a descendant does: a shell exits before its child saves.
     pub(crate) awaits_descendants: bool,
+    /// The first process is the shell that Wallaby puts around a command.
+    pub(crate) has_wrapper: bool,
     /// How and when the first process has exited.
     exit: Option<(ExitStatus, Instant)>,
     last_output: Instant,
@@ -170,6 +172,7 @@ impl Process {
             grace: Duration::ZERO,
             is_asked_to_stop: false,
             awaits_descendants: false,
+            has_wrapper: false,
             exit: None,
             last_output: now,
             last_wait: now,
@@ -246,16 +249,18 @@ impl Process {
     }
 
     /// Whether the process that trains, which is taken to be the largest, has a handler of SIGTERM. Among small
-    /// ones, such as a shell and its commands, any counts.
+    /// ones, such as a shell and its commands, any counts. The wrapper of a command has one of its own.
     pub(crate) fn handles_sigterm(&mut self) -> bool {
         const SMALL_KILOBYTES: u64 = 4_096;
         let describe = |id| {
             let (kilobytes, caught) = procfs::size_and_caught_signals(id)?;
             Some((kilobytes.max(SMALL_KILOBYTES), caught >> (Signal::TERM.as_raw() - 1) & 1 == 1))
         };
+        let wrapper = self.has_wrapper.then_some(self.tree.root);
         self.tree
             .members()
             .iter()
+            .filter(|it| Some(it.id) != wrapper)
             .filter_map(|it| describe(it.id))
             .max()
             .is_some_and(|(_, handles)| handles)

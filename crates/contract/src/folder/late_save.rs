@@ -12,6 +12,9 @@ const DELAY_MAX: Duration = Duration::from_secs(2);
 /// Without a policy, waiting costs nothing. The limit is then half an epoch, and this.
 const UNPRUNED_DELAY_MAX: Duration = Duration::from_secs(30);
 
+/// A preempted program repeats its wait rather than train for another epoch, if that is this many times as long.
+const EPOCH_PER_WAIT: u32 = 20;
+
 /// The timing and saves of a process's earlier printed epochs, which predict the next.
 #[derive(Debug, Default)]
 pub struct PrintHistory {
@@ -26,6 +29,10 @@ pub struct PrintHistory {
     pub logs: BTreeSet<String>,
     /// The first epoch had no save, and a later one has.
     pub has_begun_late: bool,
+    /// Whether a save has ever followed a print. `None` before the first wait has ended.
+    saves_late: Option<bool>,
+    /// A stop at the last print would repeat its wait, and one at the next print need not.
+    prefers_next: bool,
 }
 
 /// Which files an epoch gets, once its wait is over.
@@ -111,12 +118,25 @@ impl PrintHistory {
         Some(SaveWait { before, at_print, has_saved, is_saved_once, seen, delay, gap })
     }
 
+    /// Whether a wait can be left out for a preemption: the program has saved, and never does so after its print.
+    pub fn can_skip(&self, wait: &SaveWait) -> bool {
+        wait.has_saved && self.saves_late == Some(false)
+    }
+
+    /// Whether a preemption should wait for the next print. Call it once for each report.
+    pub fn take_prefers_next(&mut self) -> bool {
+        std::mem::take(&mut self.prefers_next)
+    }
+
     /// Ends a wait. `is_at_rest` is false if the program has printed again, or is writing a save.
     pub fn attribute(&mut self, wait: &SaveWait, after: Listing, is_at_rest: bool) -> Attribution {
         if after == wait.at_print || wait.has_saved && !is_at_rest || wait.is_next_epoch(&after) {
+            self.saves_late.get_or_insert(false);
+            let is_short = self.shortest_epoch.is_some_and(|it| it < wait.delay * EPOCH_PER_WAIT);
+            self.prefers_next = is_short && self.can_skip(wait);
             return Attribution::AtPrint;
         }
-        self.saves = after;
+        (self.saves, self.saves_late) = (after, Some(true));
         Attribution::Later { is_exact: is_at_rest }
     }
 }

@@ -25,11 +25,11 @@ pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
     value.split_whitespace().next()?.parse().ok()
 }
 
-/// The resident kilobytes, and the mask of the signals that have a handler.
+/// The most kilobytes that were resident, and the mask of the signals that have a handler.
 pub(crate) fn size_and_caught_signals(process: u32) -> Option<(u64, u64)> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"))?;
-    Some((field(&status, "VmRSS")?, u64::from_str_radix(caught.trim(), 16).ok()?))
+    Some((field(&status, "VmHWM")?, u64::from_str_radix(caught.trim(), 16).ok()?))
 }
 
 /// Also true for a zombie.

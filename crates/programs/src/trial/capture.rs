@@ -1,5 +1,6 @@
 //! Captures a program's files: at a report, between two reports, and when it is gone.
 
+use super::preemption::is_preempted;
 use super::{Storage, TrialProcess, UnitResult};
 use crate::checkpoint::{Checkpoint, Content};
 use crate::listing::list;
@@ -146,6 +147,7 @@ impl TrialProcess {
                  metric counts for the next epoch; save before printing".to_owned(),
             );
         }
+        let wait = wait.filter(|it| !(is_preempted(job, storage) && self.prints.can_skip(it)));
         let Some(mut wait) = wait else { return Ok((checkpoint, true)) };
         self.process.workspace.detach(job.hosting, &mut checkpoint, |it| storage.has_part(it))?;
         self.await_saves(job, &mut wait)?;

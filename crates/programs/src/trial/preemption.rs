@@ -25,6 +25,11 @@ impl Preemption {
     }
 }
 
+/// Whether the leader has asked for the slot, before this unit or during it.
+pub(super) fn is_preempted(job: &Job<'_>, storage: &dyn Storage) -> bool {
+    job.has(|it| it.is_preempted) || storage.is_shortened()
+}
+
 impl TrialProcess {
     /// Call it before the process continues, and at each poll.
     pub(super) fn review_preemption(&mut self, job: &Job<'_>, storage: &dyn Storage) {
@@ -37,7 +42,7 @@ impl TrialProcess {
         let has_saved = is_held_at_save || is_closed && detector.rhythm.has_just_saved(now);
         let before = self.preemption;
         self.preemption = match before {
-            _ if !job.has(|it| it.is_preempted) && !storage.is_shortened() => Preemption::None,
+            _ if !is_preempted(job, storage) => Preemption::None,
             // A report that waits to be recorded comes first.
             _ if has_saved && !self.reports.has_next() => Preemption::Saved,
             Preemption::Asked(at) if now < at => Preemption::Asked(at),

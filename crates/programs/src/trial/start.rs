@@ -231,6 +231,7 @@ pub(crate) fn start_command(
     variables.insert("WALLABY_RANK_OUTPUT".into(), path.into());
     let arguments = ["sh", "-c", WRAPPER, &filled.command, &filled.has_pipe.to_string()];
     let mut process = Process::spawn(&arguments.map(Into::into), job, workspace, None, variables)?;
+    process.has_wrapper = true;
     for (name, path) in &filled.saves {
         process.output.log(format!("wallaby: {{{name}}} is {path}\n").as_bytes());
     }

@@ -221,7 +221,8 @@ impl TrialProcess {
             let has_asked = self.blocked.is_some();
             detector.note_captured(Instant::now(), &self.listing, has_asked, &self.prints.logs);
             if header.occasion != Some(Occasion::Change) {
-                detector.rhythm.note_report(Instant::now(), !runs_ahead);
+                let has_run_on = self.prints.take_prefers_next() || runs_ahead;
+                detector.rhythm.note_report(Instant::now(), !has_run_on);
             }
         }
         if let Some(folder) = &mut self.process.workspace.durable {
