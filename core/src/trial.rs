@@ -116,7 +116,7 @@ pub struct Trial {
     /// Its program's folder at its last failure, until it completes.
     pub(crate) left_files: Option<Checkpoint>,
     /// Its checkpoints were deleted after the study had ended.
-    pub(crate) is_cleaned: bool,
+    pub is_cleaned: bool,
     /// The first epoch whose checkpoint has a save.
     first_save: Option<Epoch>,
     /// The [`EpochResult::source_line`] of the epoch that is to be validated.

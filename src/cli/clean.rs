@@ -118,7 +118,12 @@ fn means_cluster(args: &CleanArgs) -> Result<bool, Error> {
         true => args.dir.exists() || args.dir.as_os_str() != RUNS,
         false => !args.runs.iter().all(is_study),
     };
-    Ok(args.cluster.is_named() || !is_local && !args.all && args.cluster.config()?.is_some())
+    let is_meant = args.cluster.is_named() || !is_local && args.cluster.config()?.is_some();
+    if is_meant && args.all && !args.runs.is_empty() {
+        let advice = "--all deletes run folders; `wallaby delete NAME` deletes a cluster study";
+        return Err(Error::Usage(advice.to_owned()));
+    }
+    Ok(is_meant && !args.all)
 }
 
 fn plan_cluster(args: &CleanArgs, registry: &Registry) -> Result<Plans, Error> {

@@ -158,7 +158,8 @@ pub(crate) fn write_best(
 /// The last checkpoint of the best trial, if that is a command or function.
 pub(crate) fn final_checkpoint(study: &Study) -> Option<Digest> {
     study
-        .trial(study.best()?.0)?
+        .trial(study.best()?.0)
+        .filter(|trial| !trial.is_cleaned)?
         .last_state
         .filter(|_| study.creation.spec.workload().keeps_slots())
 }

@@ -74,6 +74,7 @@ impl Service {
             let (digest, is_opaque) = self.view(Operation::DownloadWeights, study, |snapshot| {
                 let study = &snapshot.recorded.study;
                 let state = |trial: &Trial| match last {
+                    true if trial.is_cleaned => None,
                     true => trial.files_at_failure().or(trial.last_state),
                     false => Some(trial.best?.state),
                 };

@@ -111,9 +111,13 @@ fn files_of_failures(study: &Study, title: &str) -> Option<String> {
 
 /// Names the rule by which the files of pruned trials have been deleted.
 fn released_files(study: &Study) -> Option<String> {
-    let count = study.trials.iter().filter(|trial| trial.has_released_files()).count();
+    let released = || study.trials.iter().filter(|trial| trial.has_released_files());
+    let count = released().count() as u64;
     let keep = study.creation.spec.keep.filter(|_| count > 0)?;
-    let trials = counted(count as u64, "pruned trial", "pruned trials");
+    let trials = match released().any(|trial| trial.is_cleaned) {
+        true => counted(count, "cleaned trial", "cleaned trials"),
+        false => counted(count, "pruned trial", "pruned trials"),
+    };
     Some(format!(
         "the files of {trials} were deleted; objective.keep = {keep} keeps those of the top trials"
     ))
