@@ -45,7 +45,7 @@ nav:
       - Interfaces: [study-file.md, commands.md, python-api.md, signatures.md, optuna.md, dashboard.md, worker.md, rust.md]
       - Your own code: [training-code.md, metrics.md, preemption.md, python.md, hopping.md, model-state.md]
       - Studies: [search.md, runs.md, data.md, models.md, gpu.md, integrations.md]
-      - Clusters: [cluster.md, spot.md, fault-tolerance.md, security.md, docker.md, kubernetes.md, slurm.md, ray.md, spark.md]
+      - Clusters: [cluster.md, sharing.md, spot.md, fault-tolerance.md, security.md, docker.md, kubernetes.md, slurm.md, ray.md, spark.md]
       - General: [concepts.md, troubleshooting.md, migration.md, limits.md, benchmarks.md, compatibility.md, repository/CHANGELOG.md]
   - Design:
       - design/README.md
