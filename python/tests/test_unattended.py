@@ -109,7 +109,9 @@ class Alarms(Spot):
         ]
         tests = [
             {
-                "input_series": [{"series": f"wallaby_mirror_{k}", "values": f"{v}x30"} for k, v in values.items()],
+                "input_series": [
+                    {"series": f"wallaby_mirror_{k}", "values": f"{v}x30"} for k, v in values.items()
+                ],
                 "alert_rule_test": [
                     {"eval_time": "20m", "alertname": name, "exp_alerts": [{}] * (name == firing)}
                     for name in ("MirrorBehind", "MirrorFailing", "MirrorNotWritten")
