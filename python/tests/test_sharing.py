@@ -152,6 +152,7 @@ class Preemption(Lab):
         self.urgent()
         self.wait_for(lambda: self.tally().count("1 25") + self.tally().count("2 25") == 3)
         self.urgent("second")
+        # The restart shows that only once it is past the steps that were recorded.
         self.await_wait("second", "cannot resume")
         self.finish(3)
 

@@ -67,6 +67,8 @@ pub(super) struct Preemption {
     /// When each trial's process started. One of an earlier leader counts from `since`.
     started: BTreeMap<TrialId, Timestamp>,
     since: Timestamp,
+    /// The trials that have been restarted with a save, and so can show whether the program resumes.
+    restarted: BTreeSet<TrialId>,
     /// The restarts so far, and their cost.
     restarts: usize,
     spent_millis: u64,
@@ -78,6 +80,7 @@ impl Preemption {
             asked: BTreeMap::new(),
             started: BTreeMap::new(),
             since: now,
+            restarted: BTreeSet::new(),
             restarts: 0,
             spent_millis: 0,
         }
@@ -90,6 +93,7 @@ impl Preemption {
     pub(super) fn forget(&mut self, trial: TrialId) {
         self.asked.remove(&trial);
         self.started.remove(&trial);
+        self.restarted.remove(&trial);
     }
 }
 
@@ -131,6 +135,7 @@ impl Engine {
         let allowed = own.or(is_ordered.then_some(Preemptible::Stated));
         let is_trusted = allowed == Some(Preemptible::Stated) || self.study.resumes == Some(true);
         let is_asked = self.preemption.is_asked(trial.id);
+        let is_verdict_due = self.preemption.restarted.iter().any(|it| self.has_process(*it));
         Some(match allowed {
             _ if Resume::of(&trial.config) == Resume::Never => Err(SlotWait::CannotResume),
             _ if self.study.resumes == Some(false) => Err(SlotWait::CannotResume),
@@ -139,6 +144,7 @@ impl Engine {
             _ if !is_trusted && trial.compute_millis.max(age_millis) > UNPROVEN_MILLIS_MAX => {
                 Err(SlotWait::Unproven)
             }
+            _ if !is_trusted && !is_asked && is_verdict_due => Err(SlotWait::Unproven),
             _ => Ok(Tenant {
                 trial: trial.id,
                 is_asked,
@@ -186,6 +192,8 @@ impl Engine {
     pub(super) fn note_new_process(&mut self, trial: TrialId) {
         self.charge_restart(trial);
         self.preemption.started.insert(trial, self.now);
+        let has_saved = self.study.trial(trial).is_some_and(Trial::has_saved);
+        self.preemption.restarted.extend(has_saved.then_some(trial));
     }
 
     fn charge_restart(&mut self, id: TrialId) {
