@@ -130,7 +130,8 @@ pub struct Study {
     pub(crate) top: Vec<TrialId>,
     /// See [`Conclusion::Misread`].
     pub(crate) is_misread: bool,
-    is_unloaded: bool,
+    /// Set once it is unloaded: its progress, whose estimate needs the metrics.
+    unloaded_progress: Option<(f64, f64)>,
     /// The number of trials when the study last ended.
     ended_with: usize,
     /// See [`Study::fails_always`].
@@ -181,7 +182,7 @@ impl Study {
             caller: None,
             top: Vec::new(),
             is_misread: false,
-            is_unloaded: false,
+            unloaded_progress: None,
             creation,
             trials: Vec::new(),
             phase: Phase::Running,

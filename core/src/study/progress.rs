@@ -49,6 +49,9 @@ impl Study {
     /// The study's progress in units: done, and expected in total. At least the share of a time budget that
     /// is spent is done.
     pub fn progress_units(&self) -> (f64, f64) {
+        if let Some(progress) = self.unloaded_progress {
+            return progress;
+        }
         let units = f64::from(self.visits_per_epoch()) + 1.0;
         let trials = self.trials_max().max(self.trials.len() as u64) as f64;
         let (done, total) = match self.training_length().or_else(|| self.guessed_length()) {

@@ -7,15 +7,15 @@ use crate::trial::EpochResult;
 impl Study {
     /// Whether it lacks its trials' configurations and metrics.
     pub fn is_unloaded(&self) -> bool {
-        self.is_unloaded
+        self.unloaded_progress.is_some()
     }
 
     /// Does nothing unless it has ended.
     pub(crate) fn unload(&mut self) {
-        if self.is_unloaded || !matches!(self.phase, Phase::Ended(_)) {
+        if self.is_unloaded() || !matches!(self.phase, Phase::Ended(_)) {
             return;
         }
-        (self.is_unloaded, self.standings) = (true, Vec::new());
+        (self.unloaded_progress, self.standings) = (Some(self.progress_units()), Vec::new());
         for trial in &mut self.trials {
             let bare =
                 |last| EpochResult { metrics: Default::default(), source_line: None, ..last };

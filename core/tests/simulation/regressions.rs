@@ -131,3 +131,8 @@ fn a_study_outlives_all_its_machines() {
         &[0, 1_000, 2_000],
     );
 }
+
+#[test]
+fn a_study_that_ends_early_has_the_same_progress_once_it_is_unloaded() {
+    run_scenario(8_012_106, &Scenario::draw(8_012_106));
+}
