@@ -261,6 +261,7 @@ impl World {
             .filter(|other| other.index != machine_index && !other.gone && other.boot > 0)
             .filter(|other| other.slots > 0);
         let stays = others.count() < 2
+            || self.is_last_of_zone(machine_index)
             || !self.can_spare(machine_index)
             || !self.can_lose_vote(machine_index);
         if stays || self.machines[machine_index].gone {
@@ -269,6 +270,13 @@ impl World {
         self.lose_disk(machine_index);
         self.machines[machine_index].gone = true;
         self.stats.vanished += 1;
+    }
+
+    /// Whether no other machine that trains has the label that a study selects. That study would wait forever.
+    pub(super) fn is_last_of_zone(&self, machine_index: usize) -> bool {
+        let mut others = self.machines.iter().filter(|it| it.index != machine_index && !it.gone);
+        self.scenario.studies.iter().any(|study| study.selects_zone)
+            && !others.any(|it| it.index % 2 == 0 && it.slots > 0)
     }
 
     /// Erases a machine's disk. Returns whether its process was running.

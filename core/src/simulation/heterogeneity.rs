@@ -6,9 +6,10 @@ use super::machine::{CLASS, Job};
 use super::study::StudyPlan;
 use super::world::World;
 use crate::cluster::StudyId;
+use crate::cluster::event_log::EventKind;
 use crate::ids::{Digest, Timestamp};
 use crate::random::Random;
-use crate::record::{Commit, TrialEnd};
+use crate::record::{Commit, JournalEntry, Record, TrialEnd};
 use crate::trial::Trial;
 use crate::unit::Failure;
 use std::collections::BTreeSet;
@@ -103,15 +104,27 @@ impl World {
     }
 
     /// A trial may fail because of a broken machine only if faults could have removed all other
-    /// machines that its study selects.
-    pub(super) fn is_failure_excused(&self, plan: &StudyPlan, trial: &Trial) -> bool {
+    /// machines that its study selects, or if no other had joined yet.
+    pub(super) fn is_failure_excused(
+        &self,
+        plan: &StudyPlan,
+        trial: &Trial,
+        journal: &[JournalEntry],
+    ) -> bool {
         let failed_on_broken_machine = matches!(&trial.end, Some(TrialEnd::Failed(Failure::Refused(error))) if error == BROKEN);
         let broken = self.scenario.unequal.broken.map(|(machine, _)| machine);
         let machines = self.scenario.machines.iter().enumerate();
         let has_other = machines
             .filter(|(index, _)| index % 2 == 0 || !plan.selects_zone)
             .any(|(machine_index, spec)| Some(machine_index) != broken && spec.joins_at == 0);
-        failed_on_broken_machine && !(self.is_fault_free() && has_other)
+        let events = self.catalog.event_log().entries_from(0);
+        let second_join =
+            events.filter(|it| matches!(it.what, EventKind::NodeJoined { .. })).nth(1);
+        let mut alone =
+            journal.iter().take_while(|it| second_join.is_some_and(|join| it.at < join.at));
+        let was_alone = alone
+            .any(|it| matches!(it.record, Record::TrialEnded { trial: id, .. } if id == trial.id));
+        failed_on_broken_machine && (was_alone || !(self.is_fault_free() && has_other))
     }
 
     pub(super) fn check_waste(&self) -> Result<(), String> {

@@ -61,7 +61,7 @@ impl World {
     }
 
     /// Asks the leader to drain a node, if the product's quorum guard allows it and two nodes that
-    /// train would remain, one of them with the label that studies select.
+    /// train would remain.
     pub(super) fn request_drain(&mut self, machine_index: usize) {
         let staying = self.machines.iter().filter(|machine| {
             machine.index != machine_index && machine.is_up() && !machine.is_draining()
@@ -72,10 +72,7 @@ impl World {
         // SIGTERM drains a node without the guard, and it then comes back.
         let is_allowed = check_quorum_without(node, &voters, stays).is_ok()
             || self.scenario.maintenance.faults == 0;
-        let training: Vec<usize> = staying.filter(|it| it.slots > 0).map(|it| it.index).collect();
-        let keeps_zone = training.iter().any(|index| index % 2 == 0)
-            || self.scenario.studies.iter().all(|study| !study.selects_zone);
-        if is_allowed && training.len() >= 2 && keeps_zone {
+        if is_allowed && staying.filter(|machine| machine.slots > 0).count() >= 2 {
             self.with_leader(self.term, |leader, now| _ = leader.drain(now, node));
             if self.scenario.kills_at_drains {
                 (0..self.machines.len())

@@ -340,7 +340,10 @@ impl World {
         self.stop(machine_index);
         let back = self.rng.from(3_000..=30_000);
         // Some non-voters never return.
-        if !self.voters.contains(&self.machines[machine_index].id) && self.rng.bernoulli(0.5) {
+        if !self.voters.contains(&self.machines[machine_index].id)
+            && self.rng.bernoulli(0.5)
+            && !self.is_last_of_zone(machine_index)
+        {
             self.audit_departure(machine_index);
             self.machines[machine_index].gone = true;
         } else {

@@ -68,7 +68,8 @@ pub(super) fn check_study(world: &World, id: StudyId, listed: &CatalogEntry) -> 
         return Err(format!("{} trials of {expected}", study.trials.len()));
     }
     check_decisions(journal).map_err(|mismatch| mismatch.to_string())?;
-    let mut trials = study.trials.iter().filter(|trial| !world.is_failure_excused(plan, trial));
+    let is_excused = |trial| world.is_failure_excused(plan, trial, journal);
+    let mut trials = study.trials.iter().filter(|trial| !is_excused(trial));
     trials.try_for_each(|trial| check_trial(plan, study, trial))
 }
 
