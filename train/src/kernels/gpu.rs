@@ -19,6 +19,7 @@ pub(crate) mod attention;
 pub(crate) mod batch_norm;
 pub(crate) mod buffer;
 pub(crate) mod convolution;
+mod counter;
 pub(crate) mod dense;
 pub(crate) mod dropout;
 pub(crate) mod embedding;

@@ -3,8 +3,11 @@
 //!
 //! A product with few outputs and a long inner dimension, as of a weight gradient, is split along
 //! that dimension, and the partial products are summed.
+//!
+//! A thread divides only before its loop. In the loop, a [`Counter`] keeps the digits of each index.
 
 use super::buffer::{Buffer, GROUP};
+use super::counter::Counter;
 use super::sum::{Term, column_sums};
 use cubecl::prelude::*;
 
@@ -175,6 +178,7 @@ impl<'a> Product<'a> {
             parts,
             part_depth,
             self.source,
+            if self.source == Source::GradientPatchRows { patches.stride } else { 0 },
             self.bias.is_some(),
             tile_rows,
             tile_columns,
@@ -199,23 +203,20 @@ fn offset_in(layout: &Layout, matrix: usize, row: usize, column: usize) -> usize
 }
 
 /// The image's row or column under kernel position `tap` at grid position `at`, or `length` if
-/// there is none.
+/// there is none. `gradient_stride` is 0 unless the image is a gradient; a constant needs no division.
 #[cube]
 fn coordinate(
     patches: &Patches,
     at: usize,
     tap: usize,
     length: usize,
-    #[comptime] is_gradient: bool,
+    #[comptime] gradient_stride: usize,
 ) -> usize {
     let mut found = length;
-    if is_gradient {
+    if comptime!(gradient_stride > 0) {
         let padded = at + patches.padding;
-        if padded >= tap {
-            let strides = (padded - tap) / patches.stride;
-            if strides * patches.stride == padded - tap {
-                found = strides;
-            }
+        if padded >= tap && (padded - tap) % gradient_stride == 0 {
+            found = (padded - tap) / gradient_stride;
         }
     } else if at * patches.stride + tap >= patches.padding {
         found = at * patches.stride + tap - patches.padding;
@@ -223,61 +224,118 @@ fn coordinate(
     found
 }
 
+/// The digits of `pixel` are its example, row and column. Those of `tap` are its row, column and channel.
 #[cube]
 fn patch_value(
     images: &[f32],
     patches: &Patches,
-    pixel: usize,
-    index: usize,
-    #[comptime] is_gradient: bool,
+    pixel: &Counter,
+    tap: &Counter,
+    #[comptime] gradient_stride: usize,
 ) -> f32 {
-    let tap = index / patches.channels;
-    let grid_row = pixel / patches.grid_width;
-    let example = grid_row / patches.grid_height;
-    let grid_y = grid_row % patches.grid_height;
-    let grid_x = pixel % patches.grid_width;
-    let y = coordinate(patches, grid_y, tap / patches.side, patches.height, is_gradient);
-    let x = coordinate(patches, grid_x, tap % patches.side, patches.width, is_gradient);
+    let y = coordinate(patches, pixel.middle, tap.high, patches.height, gradient_stride);
+    let x = coordinate(patches, pixel.low, tap.middle, patches.width, gradient_stride);
     let mut value = 0.0f32;
     if y < patches.height && x < patches.width {
-        let start = ((example * patches.height + y) * patches.width + x) * patches.channels;
-        value = images[start + index % patches.channels];
+        let start = ((pixel.high * patches.height + y) * patches.width + x) * patches.channels;
+        value = images[start + tap.low];
     }
     value
 }
 
-/// Loads `rows` rows of [`TILE_DEPTH`] columns into `tile`, transposed and padded against bank
-/// conflicts. Neighbouring threads read along a row if `along_rows`.
+/// How a workgroup reads the tiles of an operand.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Reading {
+    source: Source,
+    gradient_stride: usize,
+    /// A tile has this many rows of [`TILE_DEPTH`] columns.
+    rows: usize,
+    /// Whether neighbouring threads read along a row.
+    along_rows: bool,
+}
+
+/// The row and column of a tile that this thread loads in a turn.
+#[cube]
+fn place_in_tile(#[comptime] turn: usize, #[comptime] reading: Reading) -> (usize, usize) {
+    let at = UNIT_POS as usize + comptime!(turn * GROUP);
+    let rows = comptime!(reading.rows);
+    let row = if comptime!(reading.along_rows) { at / TILE_DEPTH } else { at % rows };
+    let column = if comptime!(reading.along_rows) { at % TILE_DEPTH } else { at / rows };
+    (row, column)
+}
+
+/// Counts this thread's rows of an operand, or its columns, in a tile that begins at `first`.
+#[cube]
+fn counter(
+    layout: &Layout,
+    patches: &Patches,
+    first: usize,
+    #[comptime] is_row: bool,
+    #[comptime] reading: Reading,
+) -> Counter {
+    let (row, column) = place_in_tile(0usize, reading);
+    let start = first + if is_row { row } else { column };
+    let step = comptime!(match (is_row, reading.along_rows) {
+        (true, _) => GROUP / TILE_DEPTH,
+        (false, true) => TILE_DEPTH,
+        (false, false) => GROUP / reading.rows,
+    });
+    if comptime!(reading.source == Source::Matrix) {
+        let inner = if is_row { layout.rows.inner_length } else { layout.columns.inner_length };
+        Counter::new(start, step, 1usize, inner)
+    } else if comptime!(is_row != (reading.source == Source::PatchColumns)) {
+        Counter::new(start, step, patches.grid_height, patches.grid_width)
+    } else {
+        Counter::new(start, step, patches.side, patches.channels)
+    }
+}
+
+#[cube]
+fn offset_at(axis: &Axis, at: &Counter) -> usize {
+    at.high * axis.outer_stride + at.low * axis.inner_stride
+}
+
+/// Loads a tile of the matrix that begins at `offset`, transposed and padded against bank conflicts.
+/// Moves `column` on to the next tile.
 #[cube]
 fn load_tile(
     tile: &mut Shared<[f32]>,
     values: &[f32],
+    offset: usize,
     layout: &Layout,
     patches: &Patches,
-    matrix: usize,
-    first_row: usize,
-    first_column: usize,
-    #[comptime] rows: usize,
-    #[comptime] along_rows: bool,
-    #[comptime] source: Source,
+    first_row: &Counter,
+    column: &mut Counter,
+    #[comptime] reading: Reading,
 ) {
+    let stride = comptime!(reading.gradient_stride);
+    let has_middle = comptime!(reading.source != Source::Matrix);
+    let mut row = first_row.copy();
     #[unroll]
-    for turn in 0..comptime!(rows * TILE_DEPTH / GROUP) {
-        let at = UNIT_POS as usize + turn * GROUP;
-        let tile_row = if along_rows { at / TILE_DEPTH } else { at % rows };
-        let tile_column = if along_rows { at % TILE_DEPTH } else { at / rows };
-        let row = first_row + tile_row;
-        let column = first_column + tile_column;
+    for turn in 0..comptime!(reading.rows * TILE_DEPTH / GROUP) {
         let mut value = 0.0f32;
-        if row < layout.rows.length && column < layout.columns.length {
-            value = match source {
-                Source::Matrix => values[offset_in(layout, matrix, row, column)],
-                Source::PatchRows => patch_value(values, patches, row, column, false),
-                Source::PatchColumns => patch_value(values, patches, column, row, false),
-                Source::GradientPatchRows => patch_value(values, patches, row, column, true),
+        if row.index < layout.rows.length && column.index < layout.columns.length {
+            value = match comptime!(reading.source) {
+                Source::Matrix => {
+                    values[offset
+                        + offset_at(&layout.rows, &row)
+                        + offset_at(&layout.columns, &*column)]
+                }
+                Source::PatchColumns => patch_value(values, patches, &*column, &row, stride),
+                Source::PatchRows => patch_value(values, patches, &row, &*column, stride),
+                Source::GradientPatchRows => patch_value(values, patches, &row, &*column, stride),
             };
         }
-        tile[tile_column * comptime!(rows + 1) + tile_row] = value;
+        let (tile_row, tile_column) = place_in_tile(turn, reading);
+        tile[tile_column * comptime!(reading.rows + 1) + tile_row] = value;
+        if comptime!(reading.along_rows) {
+            row.advance(has_middle);
+        } else {
+            column.advance(has_middle);
+        }
+    }
+    if comptime!(reading.along_rows) {
+        column.advance(has_middle);
     }
 }
 
@@ -296,6 +354,7 @@ fn multiply(
     parts: usize,
     part_depth: usize,
     #[comptime] source: Source,
+    #[comptime] gradient_stride: usize,
     #[comptime] has_bias: bool,
     #[comptime] tile_rows: usize,
     #[comptime] tile_columns: usize,
@@ -326,30 +385,44 @@ fn multiply(
     }
     let end = left_layout.columns.length.min((part + 1) * part_depth);
     let mut depth = part * part_depth;
+    let left_reading = comptime!(Reading {
+        source,
+        gradient_stride,
+        rows: tile_rows,
+        along_rows: left_along_rows
+    });
+    let right_reading = comptime!(Reading {
+        source: Source::Matrix,
+        gradient_stride: 0,
+        rows: tile_columns,
+        along_rows: right_along_rows,
+    });
+    let left_offset = left_layout.offset + offset_along(&left_layout.batch, matrix);
+    let right_offset = right_layout.offset + offset_along(&right_layout.batch, matrix);
+    let left_row = counter(left_layout, patches, first_row, true, left_reading);
+    let right_row = counter(right_layout, patches, first_column, true, right_reading);
+    let mut left_column = counter(left_layout, patches, depth, false, left_reading);
+    let mut right_column = counter(right_layout, patches, depth, false, right_reading);
     while depth < end {
         load_tile(
             &mut left_tile,
             left,
+            left_offset,
             left_layout,
             patches,
-            matrix,
-            first_row,
-            depth,
-            tile_rows,
-            left_along_rows,
-            source,
+            &left_row,
+            &mut left_column,
+            left_reading,
         );
         load_tile(
             &mut right_tile,
             right,
+            right_offset,
             right_layout,
             patches,
-            matrix,
-            first_column,
-            depth,
-            tile_columns,
-            right_along_rows,
-            comptime!(Source::Matrix),
+            &right_row,
+            &mut right_column,
+            right_reading,
         );
         sync_cube();
         for term in 0..TILE_DEPTH {
