@@ -11,6 +11,7 @@ pub(crate) mod class_winner;
 pub(crate) mod clean;
 pub(crate) mod code;
 pub(crate) mod confusion;
+pub(crate) mod device;
 pub mod folder;
 pub(crate) mod inbox;
 pub(crate) mod launch;

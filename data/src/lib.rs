@@ -49,6 +49,8 @@ pub use readers::delimited::formula;
 pub use readers::images::codec::Tone;
 pub use rows::ImageSize;
 pub use source::Source;
+#[doc(hidden)]
+pub use source::download::cache_folder;
 pub use source::encoding::is_encoding;
 pub use source::files::Files;
 pub use source::format::Format;

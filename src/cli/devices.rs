@@ -16,8 +16,8 @@ Example:
   wallaby devices
   wallaby run examples/digits.toml --set run.device=auto
 
-The default is the CPU. Set `run.device` for a local run, or `node.device` for a cluster node. \
-`auto` picks the best available device.")]
+Set `run.device` for a local run, or `node.device` for a cluster node. `auto`, the edition's default, \
+picks a GPU that computes the CPU's values and is faster for the study.")]
 pub(super) struct DevicesArgs {
     /// Print a JSON array of objects: device, name, ready, auto, problem
     #[arg(long)]

@@ -57,7 +57,7 @@ pub(crate) fn serve(
 ) -> Result<Code, Error> {
     let memory = config.memory.unwrap_or_else(granted);
     let share = config.gpu_locks.as_deref().map(GpuShare::claim).transpose()?;
-    let mut devices = Devices::open(config.device)?;
+    let mut devices = crate::run::device::open(config.device, None)?;
     let mut gpus = Gpus::discover();
     if let Some(share) = &share {
         devices = devices.only(share.index);

@@ -3,6 +3,7 @@
 
 use crate::error::Error;
 use crate::run::code;
+use crate::run::device;
 use crate::run::folder::{LOGS, Lock, RunFolder, RunMetadata};
 use crate::run::launch::{
     Execution, ExecutionHost, PreparedStudy, THIS_NODE, blob_restorer, inspect, read_study,
@@ -13,6 +14,7 @@ use crate::run::recorded::{
 };
 use crate::study_file::{DataLayout, StudyFile};
 use crate::system::scratch::remove_stale_temporary_folders;
+use crate::system::stderr::report;
 use std::sync::Arc;
 use wallaby_actors::MakeExecutor;
 use wallaby_actors::history::entries_of;
@@ -22,6 +24,7 @@ use wallaby_core::ids::{Seq, Timestamp};
 use wallaby_core::record::{Creation, JournalEntry, Record};
 use wallaby_core::study::Study;
 use wallaby_journal::{Journal, Recovery};
+use wallaby_train::Devices;
 use wallaby_train::Registry;
 use wallaby_util::scratch::remove_stale;
 
@@ -107,7 +110,19 @@ impl OpenRun {
         if !entries.is_empty() {
             restore_data(&file, &study.creation.manifest, &blobs)?;
         }
-        let host = ExecutionHost::local(&file)?;
+        let class = study.numerics.last().copied();
+        let mut host = ExecutionHost::local_in_class(&file, class)?;
+        let is_choosing = class.is_none() && file.run.device.is_none() && file.trains_networks();
+        if let Some(name) = host.devices.first().name().filter(|_| is_choosing) {
+            let on_gpus = execution(&host, &folder, &file, registry, &study.creation, &blobs)?;
+            if let Some(why) = device::why_slower(&on_gpus, &study.creation, file.run.slots) {
+                report(&format!(
+                    "built-in models train on the CPU, since {name} {why}; run.device = \"{}\" uses it anyway",
+                    host.devices.kind()
+                ));
+                host = ExecutionHost::with_devices(&file, Devices::cpu());
+            }
+        }
         if entries.is_empty() {
             study.creation.spec.search.fit_lag(host.slots);
             study.creation.spec.search.fit_paused_bytes(blobs.free_space());

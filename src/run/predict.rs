@@ -122,7 +122,7 @@ pub(crate) fn predict(
     let run_model = |rows: &Partition, table: Option<&Path>| {
         recorded.fetch_best()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
-        let execution = local_execution(&recorded.study.creation, &file, &facts, blobs, registry)?;
+        let execution = local_execution(&recorded.study, &file, &facts, blobs, registry)?;
         let members = recorded_best_checkpoints(recorded, &execution, &warn)?;
         let execution = execution.of_best_trial(&recorded.study)?;
         let model = BestModel { study: &recorded.study, execution: &execution, members };

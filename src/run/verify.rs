@@ -77,7 +77,7 @@ impl Verifier {
         let file = recorded.study_file(registry)?;
         let facts = recorded.facts()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
-        let execution = local_execution(&recorded.study.creation, &file, &facts, blobs, registry)?;
+        let execution = local_execution(&recorded.study, &file, &facts, blobs, registry)?;
         let guard = recorded.take_blob_guard();
         let verifier = Self::new(recorded.entries, recorded.study, &execution)?;
         Ok(Self { _blob_guard: Some(guard), ..verifier })

@@ -189,7 +189,7 @@ fn write_results(
     } else if best.is_some() {
         let file = recorded.study_file(registry)?;
         let blobs = Arc::new(BlobStore::open(&folder.blobs())?);
-        let execution = local_execution(&study.creation, &file, &facts, blobs, registry)?;
+        let execution = local_execution(study, &file, &facts, blobs, registry)?;
         let members = recorded_best_checkpoints(&recorded, &execution, &warn)?;
         let checkpoint = members[0].1;
         if ended {

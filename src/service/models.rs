@@ -21,7 +21,7 @@ use wallaby_core::ids::TrialId;
 use wallaby_core::trial::Trial;
 use wallaby_data::ColumnRef;
 use wallaby_train::Family;
-use wallaby_train::device::{DeviceError, DeviceKind, Devices, candidates};
+use wallaby_train::device::{DeviceError, DeviceKind, candidates};
 
 /// How often a running trial may replace a checkpoint before it is read.
 const ATTEMPTS_MAX: usize = 10;
@@ -43,7 +43,7 @@ impl Service {
 
     pub(crate) fn devices(&self) -> Result<Vec<Device>, Error> {
         self.caller.authorize(Operation::ListDevices)?;
-        let best = Devices::open(None)?.kind();
+        let best = crate::run::device::open(None, None)?.kind();
         let device = |kind: DeviceKind, name: String, problem: Option<DeviceError>| Device {
             device: kind.to_string(),
             name,
@@ -107,8 +107,7 @@ impl Service {
         let file = recorded.study_file(&self.registry)?;
         let facts = recorded.facts()?;
         let blobs = Arc::new(BlobStore::open(&recorded.folder.blobs())?);
-        let execution =
-            local_execution(&recorded.study.creation, &file, &facts, blobs, &self.registry)?;
+        let execution = local_execution(&recorded.study, &file, &facts, blobs, &self.registry)?;
         let state = recorded_checkpoint(&recorded, &execution, TrialId(trial), &*self.warnings)?;
         let mut weights = Weights::empty(trial, is_opaque(&recorded.study))?;
         execution.blobs.copy_to(&state, &mut weights.checkpoint, &std::env::temp_dir())?;

@@ -15,7 +15,7 @@ const NEWEST: i128 = 2027;
 /// A default: its dotted key, its value, and the studies that get it.
 type Default = (&'static str, &'static str, fn(&Table) -> bool);
 
-const DEFAULTS: [Default; 8] = [
+const DEFAULTS: [Default; 9] = [
     ("model.resumes", r#""latest""#, is_process_per_trial),
     ("budget.epochs", r#""any""#, is_process_per_trial),
     // A time limit is the budget of a study that has one.
@@ -31,6 +31,7 @@ const DEFAULTS: [Default; 8] = [
     // Only a user's own `model.resumes` says that the program loads its saves.
     ("run.preemptible", "true", |root| is_process_per_trial(root) && has(root, "model", "resumes")),
     ("run.preemptible", r#""auto""#, is_process_per_trial),
+    ("run.device", r#""auto""#, trains_built_in_networks),
 ];
 
 fn has(root: &Table, section: &str, key: &str) -> bool {
@@ -50,6 +51,23 @@ fn has_default_search(root: &Table) -> bool {
         && (is_auto || is_plain && !has(root, "search", "policy"))
         && !is(&["search"], "sampler", "grid")
         && !is(&["model"], "family", "auto")
+}
+
+/// The check of a GPU covers only these, and not a family from the user's Rust code.
+fn trains_built_in_networks(root: &Table) -> bool {
+    const NETWORKS: [&str; 7] =
+        ["auto", "linear", "mlp", "cnn", "resnet", "recurrent", "transformer"];
+    let is = |value: &NodeValue, names: &[&str]| matches!(value, NodeValue::Text(name) if names.contains(&name.as_str()));
+    let family =
+        [&["model"][..], SPACE].into_iter().find_map(|it| table_at(root, it)?.get("family"));
+    let has_networks = match family.map(|node| &node.content) {
+        Some(NodeValue::List(all)) => {
+            all.iter().any(|it| is(&it.content, &NETWORKS))
+                && all.iter().all(|it| is(&it.content, &NETWORKS) || is(&it.content, &["trees"]))
+        }
+        family => family.is_none_or(|it| is(it, &NETWORKS)),
+    };
+    has_networks && !ProgramKind::ALL.iter().any(|kind| has(root, "model", kind.setting()))
 }
 
 fn has_files_without(root: &Table, keys: &[&str]) -> bool {
@@ -155,11 +173,25 @@ mod tests {
             study.edition.unwrap(),
             "edition 2027 sets model.resumes = \"latest\", run.preemptible = \"auto\""
         );
-        let table = "data.path = 'a.csv'\nbudget.trials = 5";
+        let table = "data.path = 'a.csv'\nbudget.trials = 5\nmodel.family = 'trees'";
         assert_eq!(
             parse(&format!("edition = 2027\n{table}")).unwrap().canonical(),
             parse(table).unwrap().canonical()
         );
+    }
+
+    #[test]
+    fn only_built_in_networks_look_for_a_gpu() {
+        for (model, is_auto) in [
+            ("", true),
+            ("model.family = ['trees', 'mlp']", true),
+            ("model.family = 'trees'", false),
+            ("model.class = 'm.py:Model'", false),
+            ("run.device = 'cpu'", false),
+        ] {
+            let study = parse(&format!("edition = 2027\ndata.path = 'a.csv'\n{model}")).unwrap();
+            assert_eq!(study.run.device.is_none(), is_auto, "{model}");
+        }
     }
 
     #[test]

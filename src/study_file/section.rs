@@ -295,7 +295,7 @@ pub const SECTIONS: Sections = &[
             (
                 "device",
                 "The training device: the CPU, GPUs through WebGPU or CUDA, or `auto` for the \
-                 best available; on a cluster, built-in models use only nodes with the device that you name",
+                 best available, which is the edition's default; on a cluster, built-in models use only nodes with the device that you name",
             ),
             ("order", "The order in which a trial visits the partitions"),
             (

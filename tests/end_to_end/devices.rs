@@ -44,13 +44,47 @@ fn gpu_losses_match_cpu_losses() {
         losses.sort_by_key(|(trial, _)| *trial);
         losses
     };
-    // `auto` prefers a GPU.
-    for ((trial, cpu_loss), (_, gpu_loss)) in losses("cpu").into_iter().zip(losses("auto")) {
+    for ((trial, cpu_loss), (_, gpu_loss)) in losses("cpu").into_iter().zip(losses("wgpu")) {
         assert!(
             (gpu_loss / cpu_loss - 1.0).abs() < 1e-3,
             "trial {trial}: {gpu_loss} against {cpu_loss}"
         );
     }
+}
+
+#[cfg(feature = "wgpu")]
+#[test]
+fn auto_checks_a_gpu_once_and_keeps_a_study_on_the_device_that_it_began_on() {
+    let sandbox = Sandbox::new();
+    let rows: String = (0..200).map(|row| format!("{row}.5,{}\n", ["a", "b"][row % 2])).collect();
+    sandbox.write("rows.csv", format!("x,y\n{rows}"));
+    let data = "data = { path = 'rows.csv', target = 'y' }";
+    sandbox
+        .write("s.toml", format!("edition = 2027\n{data}\nbudget = {{ trials = 2, epochs = 2 }}"));
+    let cache = sandbox.path("cache");
+    let wallaby = |line: &str, is_card: bool| {
+        let command = sandbox.wallaby(&line.split(' ').collect::<Vec<_>>());
+        let command = command.env("XDG_CACHE_HOME", cache.to_str().unwrap());
+        let command = if is_card { command.env("WALLABY_SOFTWARE_CARDS", "1") } else { command };
+        command.finish().expect(0)
+    };
+    let hashes = |run: &str| wallaby(&format!("hashes {run}"), false).out;
+    wallaby("run s.toml --run cpu --set run.device=cpu --set budget.epochs=3", true);
+    assert!(!wallaby("run s.toml --run software", false).err.contains("checking"));
+    // A GPU has appeared since this study began.
+    assert!(!wallaby("extend software --epochs 3", true).err.contains("checking"));
+    wallaby("verify software", true);
+
+    let first = wallaby("run s.toml --run first --set budget.epochs=3", true).err;
+    assert!(first.contains("against the CPU, once for this driver"), "{first}");
+    assert!(!first.contains("fails its check"), "{first}");
+    assert_eq!(
+        first.contains("train on the CPU, since"),
+        hashes("first") == hashes("cpu"),
+        "{first}"
+    );
+    assert!(!wallaby("run s.toml --run second", true).err.contains("checking"));
+    wallaby("verify first", true);
 }
 
 #[cfg(not(any(feature = "wgpu", feature = "cuda")))]

@@ -63,7 +63,7 @@ pub(crate) fn fetch(url: &str) -> Result<DataFile, DataError> {
 }
 
 /// Wallaby's folder in the user's cache directory.
-pub(crate) fn cache_folder() -> PathBuf {
+pub fn cache_folder() -> PathBuf {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let home = if cfg!(target_os = "macos") { "Library/Caches" } else { ".cache" };
     let folder = variable("XDG_CACHE_HOME")

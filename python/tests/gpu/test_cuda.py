@@ -11,6 +11,7 @@ import re
 import socket
 import struct
 import subprocess
+import sys
 import sysconfig
 
 import pytest
@@ -183,6 +184,20 @@ def test_a_study_from_a_gpu_predicts_without_one(gpu):
 def test_check_fails_on_a_gpu_that_computes_nothing(gpu):
     output = gpu.wallaby("bench", "train", "--check", "--model", "small", "--seconds", "1", code=10)
     assert "Stand-in GPU through cuda" in output and "**too large**" in output and "Failed: small." in output
+
+
+def test_auto_leaves_a_gpu_that_computes_other_values(gpu):
+    space = "search.space.batch_size=[64]"
+    gpu.wallaby("run", "study.toml", "--run", "cpu", "--set", "run.device=cpu", "--set", space)
+    for name in ("first", "second"):
+        output = gpu.wallaby("run", "study.toml", "--run", name, "--set", "run.device=auto", "--set", space)
+        assert output.count("train on the CPU, since Stand-in GPU fails its check") == 1, output
+        assert gpu.wallaby("hashes", name) == gpu.wallaby("hashes", "cpu")
+
+
+def test_the_product_s_loop_divides_nothing(gpu):
+    command = [sys.executable, ROOT / "benches/gpu_instructions.py", os.environ["WALLABY_PROGRAM"], TOOLKIT]
+    assert subprocess.check_output(command, text=True).count(" 0 to 0 begin a division") == 3
 
 
 @pytest.mark.parametrize(

@@ -1,14 +1,14 @@
 //! `wallaby bench train`: training throughput for networks of typical sizes.
 
-mod case;
 mod check;
 mod launches;
 
 use super::{CommandResult, show};
 use crate::error::{Code, Error};
 use crate::format::table::aligned;
+use crate::run::device::case::{self, Case};
+use crate::run::device::each_slot;
 use crate::study_file::run_section::DEVICES;
-use case::Case;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use serde_json::json;
@@ -132,18 +132,6 @@ fn measure(
         samples: passes.into_iter().sum::<u64>() * rows.1.rows() as u64,
         wall: started.elapsed(),
         cpu_time: process_cpu_time().saturating_sub(processor),
-    })
-}
-
-/// Runs `work` for all slots concurrently, one thread each.
-fn each_slot<T: Send>(
-    slots: u32,
-    work: impl Fn(u32) -> Result<T, UnitError> + Sync,
-) -> Result<Vec<T>, UnitError> {
-    let work = &work;
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..slots).map(|slot| scope.spawn(move || work(slot))).collect();
-        threads.into_iter().map(|handle| handle.join().expect("no training panics")).collect()
     })
 }
 

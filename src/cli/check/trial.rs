@@ -43,8 +43,13 @@ pub(super) fn run(
     let creation = &prepared.creation;
     let blobs = Arc::new(BlobStore::open(&scratch.join("blobs"))?);
     prepared.store(&blobs)?;
-    let mut execution =
-        local_execution(creation, &prepared.file, &metadata_of(creation)?, blobs, registry)?;
+    let mut execution = local_execution(
+        &Study::new(creation.clone()),
+        &prepared.file,
+        &metadata_of(creation)?,
+        blobs,
+        registry,
+    )?;
     execution.log_folder = Some(scratch.path().to_owned());
     execution.hosting.trace = Some(|line| show(&format!("    {line}\n")));
     execution.hosting.folders = Some(scratch.join("trial"));

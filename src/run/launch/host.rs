@@ -5,6 +5,7 @@ use super::confinement::program_family;
 use super::{Execution, blob_restorer};
 use crate::error::Error;
 use crate::run::code::{self, resources};
+use crate::run::device;
 use crate::run::recorded::StudyMetadata;
 use crate::study_file::StudyFile;
 use crate::system::stderr::report;
@@ -18,9 +19,11 @@ use wallaby_blobs::BlobStore;
 use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::constraint::Constraint;
 use wallaby_core::hop::Shuffle;
+use wallaby_core::ids::Digest;
 use wallaby_core::policy::Auto;
 use wallaby_core::record::Creation;
 use wallaby_core::spec::{PolicyKind, Spec};
+use wallaby_core::study::Study;
 use wallaby_data::shards::cache::ShardCache;
 use wallaby_programs::Machine;
 use wallaby_train::executor::{CachedShards, Memory, StudyData};
@@ -46,10 +49,15 @@ pub(crate) struct ExecutionHost {
 impl ExecutionHost {
     /// For a study that has this machine to itself.
     pub(crate) fn local(file: &StudyFile) -> Result<Self, Error> {
-        Ok(Self::with_devices(file, Devices::open(file.run.device)?))
+        Self::local_in_class(file, None)
     }
 
-    fn with_devices(file: &StudyFile, devices: Devices) -> Self {
+    /// The same for a study that has trained in this numerics class.
+    pub(crate) fn local_in_class(file: &StudyFile, class: Option<Digest>) -> Result<Self, Error> {
+        Ok(Self::with_devices(file, device::open(file.run.device, class)?))
+    }
+
+    pub(crate) fn with_devices(file: &StudyFile, devices: Devices) -> Self {
         let machine = resources::local_machine(file);
         let slots = machine.as_ref().and_then(|machine| resources::local_slots(file, machine).ok());
         let slots = slots.or(file.run.slots).unwrap_or_else(|| devices.slots()).max(1);
@@ -156,7 +164,7 @@ fn required_metrics(spec: &Spec) -> Vec<String> {
 
 /// The executor for a study that runs on this machine alone.
 pub(crate) fn local_execution(
-    creation: &Creation,
+    study: &Study,
     file: &StudyFile,
     facts: &StudyMetadata,
     blobs: Arc<BlobStore>,
@@ -169,8 +177,9 @@ pub(crate) fn local_execution(
         let why = "a node does not run user code for this; `wallaby fetch` downloads the study";
         return Err(Error::Unfit(format!("model.{program}: {why}")));
     }
+    let (creation, class) = (&study.creation, study.numerics.last().copied());
     // A study that trained on a GPU can be used on any machine.
-    let devices = Devices::open(file.run.device).unwrap_or_else(|error| {
+    let devices = device::open(file.run.device, class).unwrap_or_else(|error| {
         report(&format!("computing on the CPU, since the study's device is unavailable: {error}"));
         Devices::cpu()
     });

@@ -1,7 +1,7 @@
 //! `wallaby bench train --launches`: what one training step asks of a GPU.
 
-use super::case::Case;
 use crate::format::table::aligned;
+use crate::run::device::case::Case;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use wallaby_train::device::activity::{self, Activity};

@@ -1,4 +1,4 @@
-//! The networks of `wallaby bench train`, with their synthetic data.
+//! The networks that check and benchmark a device, with their synthetic data.
 
 use std::sync::Arc;
 use wallaby_core::ids::Digest;
@@ -8,17 +8,17 @@ use wallaby_core::value::{Config, Value};
 use wallaby_data::{Category, ImageSize, Partition, Problem, Width};
 use wallaby_train::{Device, Family, Progress, Registry, Trained, Unit, UnitError, synthetic};
 
-pub(super) const DEFAULT: &[&str] = &["mlp", "cnn", "table", "small"];
-pub(super) const ALL: &[&str] =
+pub(crate) const DEFAULT: &[&str] = &["mlp", "cnn", "table", "small"];
+pub(crate) const ALL: &[&str] =
     &["linear", "mlp", "small", "table", "cnn", "resnet", "transformer", "gru", "lstm"];
 
-pub(super) type Rows = (Problem, Partition);
+pub(crate) type Rows = (Problem, Partition);
 
 #[derive(Clone)]
-pub(super) struct Case {
-    pub(super) name: &'static str,
+pub(crate) struct Case {
+    pub(crate) name: &'static str,
     /// Mini-batches in a timed pass.
-    pub(super) batches: usize,
+    pub(crate) batches: usize,
     batch_size: usize,
     family: Arc<dyn Family>,
     config: Config,
@@ -26,7 +26,7 @@ pub(super) struct Case {
 }
 
 impl Case {
-    pub(super) fn named(name: &str, registry: &Registry) -> Option<Self> {
+    pub(crate) fn named(name: &str, registry: &Registry) -> Option<Self> {
         let name = *ALL.iter().find(|known| **known == name)?;
         let widths = |widths: &[i64]| Value::List(widths.iter().copied().map(Value::Int).collect());
         let layers = ("hidden", widths(&[256, 128]));
@@ -53,7 +53,7 @@ impl Case {
     }
 
     /// The same with dropout, gradient clipping and image augmentation, where the family has them.
-    pub(super) fn augmented(&self) -> Self {
+    pub(crate) fn augmented(&self) -> Self {
         let mut case = self.clone();
         let options: [(_, Value); 4] = [
             ("dropout", 0.1.into()),
@@ -70,12 +70,12 @@ impl Case {
     }
 
     /// The data of this many mini-batches.
-    pub(super) fn rows(&self, batches: usize) -> Rows {
+    pub(crate) fn rows(&self, batches: usize) -> Rows {
         (self.generate)(batches * self.batch_size)
     }
 
     /// The same with sizes that a GPU's allocator pads, and data whose last mini-batch has 20 rows.
-    pub(super) fn with_odd_sizes(mut self, batches: usize) -> (Self, Rows) {
+    pub(crate) fn with_odd_sizes(mut self, batches: usize) -> (Self, Rows) {
         let widths = |widths: [i64; 2]| Value::List(widths.map(Value::Int).into());
         let sizes = [
             ("units", 24.into()),
@@ -92,7 +92,7 @@ impl Case {
     }
 
     /// One pass over `rows`.
-    pub(super) fn train(
+    pub(crate) fn train(
         &self,
         device: &Device,
         rows: &Rows,
@@ -103,7 +103,7 @@ impl Case {
     }
 
     /// The loss of a checkpoint on `rows`.
-    pub(super) fn loss(
+    pub(crate) fn loss(
         &self,
         device: &Device,
         rows: &Rows,
