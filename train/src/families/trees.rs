@@ -8,6 +8,7 @@ mod ensemble;
 mod recording;
 mod rows;
 mod screening;
+mod sweep;
 mod xgboost;
 
 use crate::checkpoint::CheckpointError;
@@ -266,12 +267,7 @@ fn scores(margins: &[f32], problem: &Problem) -> Vec<f32> {
 
 /// Exports a checkpoint of this family as XGBoost JSON; `None` for any other checkpoint.
 pub(crate) fn for_xgboost(state: &[u8]) -> Option<Result<Vec<u8>, CheckpointError>> {
-    let unwritable = |error: HessboostError| CheckpointError::Unwritable(error.to_string());
-    let export = || {
-        let model = ensemble::merged(&ensemble::read(state)?)?;
-        xgboost::make_compatible(model.encode(ModelFormat::XgboostJson).map_err(unwritable)?)
-    };
-    ensemble::is_ensemble(state).then(export)
+    ensemble::is_ensemble(state).then(|| xgboost::export(&ensemble::read(state)?))
 }
 
 fn hessboost_error(error: HessboostError) -> UnitError {

@@ -226,7 +226,7 @@ fn pack<S: Simd>(simd: S, from: &[f32], strides: [usize; 2], width: usize, panel
 
 /// Writes the transpose of a matrix whose rows are `stride` apart to rows that are `step` apart.
 #[inline(always)]
-pub(super) fn transpose(
+pub(crate) fn transpose(
     from: &[f32],
     stride: usize,
     [rows, columns]: [usize; 2],

@@ -1,7 +1,9 @@
-//! Evaluates trees with categorical splits, by partitioning a block of rows at each node, without
-//! branches. `hessboost` gives the same margins, but walks such trees row by row, and searches a split's
-//! levels one by one.
+//! Evaluates trees with categorical splits without branches: small ones by a [`Sweep`], and others by partitioning a
+//! block of rows at each node. `hessboost` gives the same margins, but walks such trees row by row, and searches a
+//! split's levels one by one.
 
+use super::sweep::{ROWS, Sweep};
+use crate::kernels::tiles::transpose;
 use hessboost::model::BoostedModel;
 use hessboost::tree::RegTree;
 
@@ -18,14 +20,52 @@ pub(super) fn margins(
     before: Option<&[f32]>,
 ) -> Option<Vec<f32>> {
     let first = round * model.trees_per_iteration();
+    let trees = &model.trees()[first..];
+    trees.iter().flat_map(RegTree::nodes).any(|node| node.is_categorical).then_some(())?;
+    let width = model.n_features();
+    let mut margins =
+        before.map_or_else(|| model.base_scores().repeat(features.len() / width), <[f32]>::to_vec);
+    match trees.iter().map(Sweep::new).collect::<Option<Vec<_>>>() {
+        Some(sweeps) => add_by_sweeps(model, first, &sweeps, features, &mut margins),
+        None => add_by_partitions(model, first, features, &mut margins),
+    }
+    Some(margins)
+}
+
+/// Adds the outputs of the trees from number `first` on.
+fn add_by_sweeps(
+    model: &BoostedModel,
+    first: usize,
+    sweeps: &[Sweep],
+    features: &[f32],
+    margins: &mut [f32],
+) {
+    let (width, outputs) = (model.n_features(), model.n_outputs());
+    let trees =
+        model.trees().iter().zip(model.tree_weights()).zip(model.tree_outputs()).skip(first);
+    let values = |tree: &RegTree, weight: f32| {
+        tree.nodes().iter().map(|node| weight * node.leaf_value).collect()
+    };
+    let leaves: Vec<(Vec<f32>, usize)> =
+        trees.map(|((tree, weight), output)| (values(tree, weight), output.start)).collect();
+    let mut columns = vec![[0.0; ROWS]; width];
+    for (block, margins) in features.chunks(ROWS * width).zip(margins.chunks_mut(ROWS * outputs)) {
+        transpose(block, width, [block.len() / width, width], columns.as_flattened_mut(), ROWS);
+        for (sweep, (values, output)) in sweeps.iter().zip(&leaves) {
+            for (margins, leaf) in margins.chunks_exact_mut(outputs).zip(sweep.leaves(&columns)) {
+                margins[*output] += values[leaf as usize];
+            }
+        }
+    }
+}
+
+/// As [`add_by_sweeps`], for any trees.
+fn add_by_partitions(model: &BoostedModel, first: usize, features: &[f32], margins: &mut [f32]) {
     let sets_of = |tree: &RegTree| -> Vec<Vec<u64>> {
         (0..tree.num_nodes()).map(|node| bit_set(tree.split_categories(node))).collect()
     };
     let sets: Vec<_> = model.trees()[first..].iter().map(sets_of).collect();
-    sets.iter().flatten().any(|set| !set.is_empty()).then_some(())?;
     let (width, outputs) = (model.n_features(), model.n_outputs());
-    let mut margins =
-        before.map_or_else(|| model.base_scores().repeat(features.len() / width), <[f32]>::to_vec);
     let size = (BLOCK_VALUES / width).max(BLOCK_ROWS_MIN);
     for (block, margins) in features.chunks(size * width).zip(margins.chunks_mut(size * outputs)) {
         let mut rows: Vec<u32> = (0..(block.len() / width) as u32).collect();
@@ -59,7 +99,6 @@ pub(super) fn margins(
             }
         }
     }
-    Some(margins)
 }
 
 /// Copies the rows that go left to the start of `sorted`, and the others to its end. Counts the former.
@@ -94,12 +133,16 @@ mod tests {
 
     #[test]
     fn margins_have_the_bits_of_the_library() {
+        [5, 31, 33, 400].into_iter().for_each(check);
+    }
+
+    fn check(levels: u32) {
         // Two blocks of rows, with missing numbers.
         let number = |row: u32| if row % 11 == 3 { f32::NAN } else { (row % 13) as f32 };
         let cells: Vec<f32> =
-            (0..20_000).flat_map(|row| [(row * 7 % 400) as f32, number(row)]).collect();
+            (0..20_000).flat_map(|row| [(row * 7 % levels) as f32, number(row)]).collect();
         let labels: Vec<f32> =
-            (0..20_000_u32).map(|row| ((row * 7 % 400 + row % 13 / 4) % 3) as f32).collect();
+            (0..20_000_u32).map(|row| ((row * 7 % levels + row % 13 / 4) % 3) as f32).collect();
         let features = DMatrix::from_dense(&cells, 20_000, 2).unwrap();
         let features = features
             .with_feature_types(&[FeatureType::Categorical, FeatureType::Numerical])
@@ -112,6 +155,7 @@ mod tests {
         for objective in objectives {
             let params = TrainingParams::builder().objective(objective).build().unwrap();
             let model = Trainer::new(&params, &labelled, 4).train().unwrap().model;
+            assert!(levels > 31 || model.trees().iter().all(|tree| Sweep::new(tree).is_some()));
             let all = model.predict_margin(&features, 0..).unwrap().into_vec();
             assert_eq!(margins(&model, 0, &cells, None).unwrap(), all);
             let based = features.clone().with_base_margin(&all).unwrap();

@@ -7,7 +7,6 @@
 
 use crate::checkpoint::CheckpointError;
 use hessboost::model::{BoostedModel, ModelFormat};
-use serde_json::Value;
 
 const MAGIC_1: &[u8] = b"wallaby trees 1\n";
 const MAGIC_2: &[u8] = b"wallaby trees 2\n";
@@ -86,24 +85,4 @@ pub(super) fn write(segments: &[Segment<'_>]) -> Result<Vec<u8>, CheckpointError
         state.extend_from_slice(model);
     }
     Ok(state)
-}
-
-/// One model of the trees of all segments, with the objective and the intercept of the first.
-pub(super) fn merged(segments: &[Segment<'_>]) -> Result<BoostedModel, CheckpointError> {
-    fn unwritable(error: impl ToString) -> CheckpointError {
-        CheckpointError::Unwritable(error.to_string())
-    }
-    let mut first = None;
-    let mut trees = Vec::new();
-    for segment in segments {
-        let json = segment.decode()?.encode(ModelFormat::Json).map_err(unwritable)?;
-        let mut model: Value = serde_json::from_slice(&json).map_err(unwritable)?;
-        trees.append(model["trees"].as_array_mut().ok_or_else(|| unwritable("no trees"))?);
-        first.get_or_insert(model);
-    }
-    let mut model = first.unwrap_or_default();
-    model["trees"] = trees.into();
-    // Empty weights are all 1.
-    model["tree_weights"] = Value::Array(Vec::new());
-    BoostedModel::decode(model.to_string(), ModelFormat::Json).map_err(unwritable)
 }

@@ -1,127 +1,140 @@
-//! Adapts an exported model for XGBoost. It expects the two children of a node to be adjacent, the
-//! left one first, and reads out of bounds if they are not.
+//! Exports an ensemble in XGBoost's JSON format. `hessboost` supplies the header. Its own trees do not suit XGBoost,
+//! which expects a node's children to be adjacent, the left one first, and reads out of bounds if they are not.
 
+use super::ensemble::Segment;
 use crate::checkpoint::CheckpointError;
-use serde_json::{Map, Value};
+use hessboost::model::ModelFormat;
+use hessboost::tree::RegTree;
+use serde::Serialize;
+use serde_json::{Value, json};
 
-/// The per-node arrays of a tree.
-const NODE_ARRAYS: [&str; 10] = [
-    "base_weights",
-    "default_left",
-    "left_children",
-    "loss_changes",
-    "parents",
-    "right_children",
-    "split_conditions",
-    "split_indices",
-    "split_type",
-    "sum_hessian",
-];
-
-/// The same model with its nodes in that order, and with an intercept that every version reads.
-pub(super) fn make_compatible(model: Vec<u8>) -> Result<Vec<u8>, CheckpointError> {
-    let malformed = |what: &str| CheckpointError::Unwritable(format!("trees for XGBoost: {what}"));
-    let mut model: Value =
-        serde_json::from_slice(&model).map_err(|error| malformed(&error.to_string()))?;
-    let trees = model.pointer_mut("/learner/gradient_booster/model/trees");
-    let trees =
-        trees.and_then(Value::as_array_mut).ok_or_else(|| malformed("the model has no trees"))?;
-    for tree in trees {
-        let tree = tree.as_object_mut();
-        tree.and_then(reorder_nodes).ok_or_else(|| malformed("a tree is malformed"))?;
+/// One model of the trees of all segments, with the objective and the intercept of the first.
+pub(super) fn export(segments: &[Segment<'_>]) -> Result<Vec<u8>, CheckpointError> {
+    let first = segments.first().ok_or(CheckpointError::Damaged)?.decode()?;
+    let header = first.encode(ModelFormat::XgboostJson).map_err(unwritable)?;
+    let mut header: Value = serde_json::from_slice(&header).map_err(unwritable)?;
+    let intercepts = take_intercepts(&mut header).ok_or_else(|| unwritable("no intercept"))?;
+    let (mut trees, mut classes) = (Vec::new(), Vec::new());
+    for segment in segments {
+        let model = segment.decode()?;
+        for (tree, output) in model.trees().iter().zip(model.tree_outputs()) {
+            // The first round has one tree for each class.
+            let id = classes.len();
+            let intercept = intercepts.get(id).copied().unwrap_or(0.0);
+            trees.extend((id > 0).then_some(b','));
+            let tree = Tree::new(id, tree, model.n_features(), intercept);
+            serde_json::to_writer(&mut trees, &tree).map_err(unwritable)?;
+            classes.push(output.start);
+        }
     }
-    scalar_intercept(&mut model["learner"])
-        .ok_or_else(|| malformed("no intercept for each output"))?;
-    Ok(model.to_string().into_bytes())
+    let rounds: Vec<usize> = (0..=classes.len()).step_by(first.trees_per_iteration()).collect();
+    let model = &mut header["learner"]["gradient_booster"]["model"];
+    model["gbtree_model_param"]["num_trees"] = classes.len().to_string().into();
+    model["iteration_indptr"] = rounds.into();
+    model["tree_info"] = classes.into();
+    model["trees"] = json!([]);
+    let header = header.to_string();
+    let key = r#""trees":["#;
+    let (before, after) = header.split_once(key).ok_or_else(|| unwritable("no trees"))?;
+    Ok([before.as_bytes(), key.as_bytes(), &trees, after.as_bytes()].concat())
 }
 
-/// XGBoost up to 3.0 silently takes 0.5 for a `base_score` that is a vector. The intercepts of
-/// several classes, which are margins, move into the leaves of each class's first tree.
-fn scalar_intercept(learner: &mut Value) -> Option<()> {
-    let stored = learner.pointer_mut("/learner_model_param/base_score")?;
+fn unwritable(error: impl std::fmt::Display) -> CheckpointError {
+    CheckpointError::Unwritable(format!("trees for XGBoost: {error}"))
+}
+
+/// XGBoost up to 3.0 silently takes 0.5 for a `base_score` that is a vector. So this leaves a scalar, and returns
+/// the intercepts of several classes, which are margins.
+fn take_intercepts(header: &mut Value) -> Option<Vec<f64>> {
+    let stored = header.pointer_mut("/learner/learner_model_param/base_score")?;
     let vector = stored.as_str()?.trim_matches(['[', ']']).to_owned();
     if !vector.contains(',') {
         *stored = vector.into();
-        return Some(());
+        return Some(Vec::new());
     }
     *stored = "0E0".into();
-    let model = learner.pointer_mut("/gradient_booster/model")?;
-    for (class, intercept) in vector.split(',').enumerate() {
-        let intercept: f64 = intercept.trim().parse().ok()?;
-        let first =
-            model["tree_info"].as_array()?.iter().position(|tree_class| *tree_class == class)?;
-        let tree = model["trees"].get_mut(first)?;
-        let children = tree["left_children"].as_array()?.clone();
-        for (node, _) in children.iter().enumerate().filter(|(_, child)| **child == -1) {
-            for name in ["split_conditions", "base_weights"] {
-                let value = tree[name].get_mut(node)?;
-                *value = (value.as_f64()? + intercept).into();
-            }
-        }
-    }
-    Some(())
+    vector.split(',').map(|intercept| intercept.trim().parse().ok()).collect()
 }
 
-fn reorder_nodes(tree: &mut Map<String, Value>) -> Option<()> {
-    let numbers = |tree: &Map<String, Value>, name: &str| -> Option<Vec<i64>> {
-        tree.get(name)?.as_array()?.iter().map(Value::as_i64).collect()
-    };
-    let [left, right] = ["left_children", "right_children"].map(|name| numbers(tree, name));
-    let left = left?;
-    let right = right?;
-    // The old node indices, in breadth-first order.
-    let mut nodes = vec![0_usize];
-    let mut at = 0;
-    while let Some(node) = nodes.get(at).copied() {
-        let children = [*left.get(node)?, *right.get(node)?].map(usize::try_from);
-        if let [Ok(first), Ok(second)] = children {
-            nodes.extend([first, second]);
+/// A tree in XGBoost's schema, with its nodes in breadth-first order.
+#[derive(Default, Serialize)]
+struct Tree {
+    base_weights: Vec<f32>,
+    categories: Vec<u32>,
+    categories_nodes: Vec<usize>,
+    categories_segments: Vec<usize>,
+    categories_sizes: Vec<usize>,
+    default_left: Vec<u8>,
+    id: usize,
+    left_children: Vec<i32>,
+    loss_changes: Vec<f32>,
+    parents: Vec<i32>,
+    right_children: Vec<i32>,
+    split_conditions: Vec<f32>,
+    split_indices: Vec<u32>,
+    split_type: Vec<u8>,
+    sum_hessian: Vec<f32>,
+    tree_param: Value,
+}
+
+impl Tree {
+    /// `intercept` is added to each leaf.
+    fn new(id: usize, source: &RegTree, features: usize, intercept: f64) -> Self {
+        let mut tree = Self { id, parents: vec![i32::MAX], ..Self::default() };
+        let mut order = vec![0];
+        let mut at = 0;
+        while let Some(&old) = order.get(at) {
+            let node = source.node(old);
+            let is_categorical = node.is_categorical && !node.is_leaf();
+            tree.sum_hessian.push(node.sum_hess);
+            tree.split_type.push(is_categorical.into());
+            if node.is_leaf() {
+                let value = (f64::from(node.leaf_value) + intercept) as f32;
+                tree.push_node([-1, -1], 0, [value, value, 0.0], true);
+            } else {
+                let left = order.len() as i32;
+                let values = [node.split_cond, 0.0, node.split_gain];
+                // XGBoost sends the listed categories to the right.
+                let default_left = node.default_left != is_categorical;
+                tree.push_node([left, left + 1], node.split_feature, values, default_left);
+                let children =
+                    if is_categorical { [node.right, node.left] } else { [node.left, node.right] };
+                order.extend(children.map(|child| child as usize));
+                tree.parents.extend([at as i32; 2]);
+            }
+            if is_categorical {
+                let levels = source.split_categories(old);
+                tree.categories_nodes.push(at);
+                tree.categories_segments.push(tree.categories.len());
+                tree.categories_sizes.push(levels.len());
+                tree.categories.extend(levels);
+            }
+            at += 1;
         }
-        at += 1;
-        if nodes.len() > left.len() {
-            return None;
-        }
+        tree.tree_param = json!({
+            "num_deleted": "0",
+            "num_feature": features.to_string(),
+            "num_nodes": at.to_string(),
+            "size_leaf_vector": "0",
+        });
+        tree
     }
-    let mut new = vec![-1; left.len()];
-    for (node, at) in nodes.iter().zip(0..) {
-        new[*node] = at;
+
+    fn push_node(
+        &mut self,
+        [left, right]: [i32; 2],
+        feature: u32,
+        [condition, weight, gain]: [f32; 3],
+        default_left: bool,
+    ) {
+        self.left_children.push(left);
+        self.right_children.push(right);
+        self.split_indices.push(feature);
+        self.split_conditions.push(condition);
+        self.base_weights.push(weight);
+        self.loss_changes.push(gain);
+        self.default_left.push(default_left.into());
     }
-    let renumbered = |value: &Value| {
-        let node = value.as_i64().and_then(|node| usize::try_from(node).ok());
-        // The root's parent and a leaf's children are not node indices, and stay as they are.
-        node.and_then(|node| new.get(node)).map_or_else(|| value.clone(), |at| (*at).into())
-    };
-    for name in NODE_ARRAYS {
-        let old = tree.get(name)?.as_array()?;
-        let ordered: Option<Vec<Value>> =
-            nodes.iter().map(|node| old.get(*node).cloned()).collect();
-        let ordered = ordered?;
-        let is_link = matches!(name, "left_children" | "right_children" | "parents");
-        let ordered = if is_link { ordered.iter().map(renumbered).collect() } else { ordered };
-        tree.insert(name.to_owned(), Value::Array(ordered));
-    }
-    // Renumber the categorical splits too.
-    let [split_nodes, starts, sizes] =
-        ["categories_nodes", "categories_segments", "categories_sizes"]
-            .map(|name| numbers(tree, name));
-    let split_nodes = split_nodes?;
-    let starts = starts?;
-    let sizes = sizes?;
-    let mut splits: Vec<(i64, i64, i64)> = Vec::new();
-    for ((node, start), size) in split_nodes.iter().zip(&starts).zip(&sizes) {
-        splits.push((*new.get(usize::try_from(*node).ok()?)?, *start, *size));
-    }
-    splits.sort_unstable();
-    let columns: [Vec<Value>; 3] = [
-        splits.iter().map(|split| split.0.into()).collect(),
-        splits.iter().map(|split| split.1.into()).collect(),
-        splits.iter().map(|split| split.2.into()).collect(),
-    ];
-    let names = ["categories_nodes", "categories_segments", "categories_sizes"];
-    for (name, column) in names.into_iter().zip(columns) {
-        tree.insert(name.to_owned(), Value::Array(column));
-    }
-    Some(())
 }
 
 #[cfg(test)]
