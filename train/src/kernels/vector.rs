@@ -64,6 +64,31 @@ pub(crate) fn update<const N: usize>(
     }
 }
 
+/// Appends `new` of the values at each place of `inputs`, as far as the first goes, in one pass over fresh memory.
+#[inline(always)]
+#[allow(unsafe_code, clippy::needless_range_loop)]
+pub(crate) fn append<const N: usize>(
+    to: &mut Vec<f32>,
+    mut inputs: [&[f32]; N],
+    new: impl Fn([f32; N]) -> f32,
+) {
+    let length = inputs[0].len();
+    for input in &mut inputs {
+        *input = &input[..length];
+    }
+    to.reserve(length);
+    let spare = &mut to.spare_capacity_mut()[..length];
+    for place in 0..length {
+        let mut values = [0.0; N];
+        for input in 0..N {
+            values[input] = inputs[input][place];
+        }
+        spare[place].write(new(values));
+    }
+    // SAFETY: these values were reserved, and all have been written.
+    unsafe { to.set_len(to.len() + length) };
+}
+
 /// Adds `values` to `sums`, as far as both go.
 #[inline(always)]
 pub(crate) fn add(sums: &mut [f32], values: &[f32]) {

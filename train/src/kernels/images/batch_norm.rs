@@ -4,7 +4,7 @@
 
 use crate::kernels::operation::{BackwardPass, Operand, apply};
 use crate::kernels::tuning::is_tuned;
-use crate::kernels::vector::{add, column_sums, mask_inactive, relu, update, vectorized};
+use crate::kernels::vector::{append, column_sums, mask_inactive, relu, update, vectorized};
 use burn::nn::BatchNorm;
 use burn::tensor::Tensor;
 
@@ -73,24 +73,27 @@ impl Normalization {
         let gains = self.gains(gamma);
         let beta = striped(beta);
         let mut output = Vec::with_capacity(images.len());
+        let adds = residual.len() == images.len();
+        let normalized = |x: f32, mean: f32, gain: f32, beta: f32| (x - mean) * gain + beta;
         vectorized(
             #[inline(always)]
             || {
-                for stripe in images.chunks(means.len()) {
-                    let first = output.len();
-                    output.extend_from_slice(stripe);
-                    let stripe = &mut output[first..];
-                    for (((x, mean), gain), beta) in
-                        stripe.iter_mut().zip(&means).zip(&gains).zip(&beta)
-                    {
-                        *x = (*x - mean) * gain + beta;
-                    }
-                    if residual.len() == images.len() {
-                        add(stripe, &residual[first..]);
-                    }
-                    if self.rectifies {
-                        for x in stripe.iter_mut() {
-                            *x = relu(*x);
+                for x in images.chunks(means.len()) {
+                    let plain = [x, &means, &gains, &beta];
+                    let residual = residual.get(output.len()..).filter(|_| adds);
+                    match (residual, self.rectifies) {
+                        (None, false) => {
+                            append(&mut output, plain, |[x, m, g, b]| normalized(x, m, g, b))
+                        }
+                        (None, true) => {
+                            append(&mut output, plain, |[x, m, g, b]| relu(normalized(x, m, g, b)))
+                        }
+                        (Some(residual), rectifies) => {
+                            let inputs = [x, &means, &gains, &beta, residual];
+                            append(&mut output, inputs, |[x, m, g, b, r]| {
+                                let sum = normalized(x, m, g, b) + r;
+                                if rectifies { relu(sum) } else { sum }
+                            });
                         }
                     }
                 }
@@ -101,17 +104,17 @@ impl Normalization {
 
     fn backward(&self, pass: BackwardPass<'_, 4>) -> [Vec<f32>; 4] {
         let BackwardPass { inputs: [images, gamma, ..], output, mut gradient, needed } = pass;
-        let mut grad_residual = Vec::with_capacity(usize::from(needed[3]) * gradient.len());
-        for (gradient, output) in gradient.chunks_mut(STRIPE).zip(output.chunks(STRIPE)) {
+        let inverse_count = gamma.len() as f32 / images.len() as f32;
+        let mut sums = Sums::new(&self.means);
+        let size = sums.block();
+        let blocks = gradient.chunks_mut(size).zip(output.chunks(size)).zip(images.chunks(size));
+        for ((gradient, output), images) in blocks {
             if self.rectifies {
                 mask_inactive(gradient, output);
             }
-            if needed[3] {
-                grad_residual.extend_from_slice(gradient);
-            }
+            sums.add(gradient, images, |dy, x| [dy, dy * x]);
         }
-        let inverse_count = gamma.len() as f32 / images.len() as f32;
-        let [grad_beta, products] = sums(&gradient, images, &self.means, |dy, x| [dy, dy * x]);
+        let [grad_beta, products] = sums.totals();
         let grad_gamma: Vec<f32> = products.iter().zip(&self.scales).map(|(a, b)| a * b).collect();
         let offsets: Vec<f32> = grad_beta.iter().map(|sum| sum * inverse_count).collect();
         let coefficients: Vec<f32> =
@@ -119,21 +122,28 @@ impl Normalization {
         let [means, offsets, coefficients] =
             [&self.means, &offsets, &coefficients].map(|values| striped(values));
         let gains = self.gains(gamma);
+        let through = |dy: f32, [x, mean, offset, coefficient, gain]: [f32; 5]| {
+            (dy - offset - (x - mean) * coefficient) * gain
+        };
+        // The residual's gradient is the output's.
+        let mut grad_images = Vec::with_capacity(usize::from(needed[3]) * images.len());
         vectorized(
             #[inline(always)]
             || {
                 for (dy, x) in gradient.chunks_mut(means.len()).zip(images.chunks(means.len())) {
-                    update(
-                        dy,
-                        [x, &means, &offsets, &coefficients, &gains],
-                        |dy, [x, mean, offset, coefficient, gain]| {
-                            (dy - offset - (x - mean) * coefficient) * gain
-                        },
-                    );
+                    if needed[3] {
+                        let inputs = [dy, x, &means, &offsets, &coefficients, &gains];
+                        append(&mut grad_images, inputs, |[dy, rest @ ..]| through(dy, rest));
+                    } else {
+                        update(dy, [x, &means, &offsets, &coefficients, &gains], through);
+                    }
                 }
             },
         );
-        [gradient, grad_gamma, grad_beta, grad_residual]
+        match needed[3] {
+            true => [grad_images, grad_gamma, grad_beta, gradient],
+            false => [gradient, grad_gamma, grad_beta, Vec::new()],
+        }
     }
 }
 
@@ -177,17 +187,41 @@ fn sums(
     means: &[f32],
     terms: impl Fn(f32, f32) -> [f32; 2],
 ) -> [Vec<f32>; 2] {
-    let channels = means.len();
-    let means = striped(means);
-    let width = means.len();
-    let mut totals = [vec![0.0; means.len()], vec![0.0; means.len()]];
-    for (values, images) in values.chunks(SUMMED * width).zip(images.chunks(SUMMED * width)) {
+    let mut sums = Sums::new(means);
+    for (values, images) in values.chunks(sums.block()).zip(images.chunks(sums.block())) {
+        sums.add(values, images, &terms);
+    }
+    sums.totals()
+}
+
+/// The state of [`sums`] between blocks.
+struct Sums {
+    channels: usize,
+    /// These are striped.
+    means: Vec<f32>,
+    totals: [Vec<f64>; 2],
+}
+
+impl Sums {
+    fn new(means: &[f32]) -> Self {
+        let (channels, means) = (means.len(), striped(means));
+        Self { channels, totals: [vec![0.0; means.len()], vec![0.0; means.len()]], means }
+    }
+
+    /// The number of values in a block.
+    fn block(&self) -> usize {
+        SUMMED * self.means.len()
+    }
+
+    /// Adds one block.
+    fn add(&mut self, values: &[f32], images: &[f32], terms: impl Fn(f32, f32) -> [f32; 2]) {
+        let width = self.means.len();
         let [mut first, mut second] = [vec![0.0; width], vec![0.0; width]];
         vectorized(
             #[inline(always)]
             || {
                 for (values, images) in values.chunks(width).zip(images.chunks(width)) {
-                    let inputs = values.iter().zip(images).zip(&means);
+                    let inputs = values.iter().zip(images).zip(&self.means);
                     for (((value, x), mean), sums) in inputs.zip(first.iter_mut().zip(&mut second))
                     {
                         let [one, other] = terms(*value, x - mean);
@@ -195,17 +229,20 @@ fn sums(
                         *sums.1 += other;
                     }
                 }
+                for (totals, sums) in self.totals.iter_mut().zip([first, second]) {
+                    for (total, sum) in totals.iter_mut().zip(sums) {
+                        *total += f64::from(sum);
+                    }
+                }
             },
         );
-        for (totals, sums) in totals.iter_mut().zip([first, second]) {
-            for (total, sum) in totals.iter_mut().zip(sums) {
-                *total += f64::from(sum);
-            }
-        }
     }
-    let channel_sum =
-        |totals: &[f64], at| totals[at..].iter().step_by(channels).sum::<f64>() as f32;
-    totals.map(|totals| (0..channels).map(|at| channel_sum(&totals, at)).collect())
+
+    fn totals(self) -> [Vec<f32>; 2] {
+        let channel_sum =
+            |totals: &[f64], at| totals[at..].iter().step_by(self.channels).sum::<f64>() as f32;
+        self.totals.map(|totals| (0..self.channels).map(|at| channel_sum(&totals, at)).collect())
+    }
 }
 
 #[cfg(test)]

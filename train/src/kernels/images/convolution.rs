@@ -5,12 +5,12 @@
 //! sparse.
 
 use super::patches::Patches;
-use super::{channels_last, pooling};
+use super::pooling;
 use crate::Activation;
 use crate::kernels::operation::{BackwardPass, apply};
 use crate::kernels::product::{Matrix, append_product, multiply, multiply_indirect};
 use crate::kernels::sparse::Sparse;
-use crate::kernels::tiles::{Axis, Output};
+use crate::kernels::tiles::{Axis, Output, transpose};
 use crate::kernels::tuning::is_tuned;
 use crate::kernels::vector::{add, at_least, column_sums, mask_inactive, rectify, vectorized};
 use burn::nn::conv::Conv2d;
@@ -53,15 +53,32 @@ pub(crate) fn convolve(
         if pools { pooling::pooled(patches.output(outputs)) } else { patches.output(outputs) };
     let zeros = || Tensor::zeros([outputs], &images.device());
     let bias = layer.bias.as_ref().map_or_else(zeros, |bias| bias.val());
-    let weight = channels_last(layer.weight.val());
-    let output = apply([images.into(), weight.into(), bias.into()], shape, |inputs| {
-        let (output, argmax) = kernel.forward(inputs);
-        (output, move |pass: BackwardPass<'_, 3>| kernel.backward(pass, &argmax))
+    let channels = patches.shape[3];
+    let operands = [images.into(), layer.weight.val().into(), bias.into()];
+    let output = apply(operands, shape, |[images, weight, bias]| {
+        let weight = transpose_each(weight, [channels, side * side]);
+        let (output, argmax) = kernel.forward([images, &weight, bias]);
+        let backward = move |pass: BackwardPass<'_, 3>| {
+            let [images, _, bias] = pass.inputs;
+            let pass = BackwardPass { inputs: [images, &weight, bias], ..pass };
+            let [grad_images, grad_weight, grad_bias] = kernel.backward(pass, &argmax);
+            [grad_images, transpose_each(&grad_weight, [side * side, channels]), grad_bias]
+        };
+        (output, backward)
     });
     match activation {
         Some(activation) if !rectifies => activation.forward(output),
         _ => output,
     }
+}
+
+/// Transposes each of these consecutive matrices.
+fn transpose_each(matrices: &[f32], [rows, columns]: [usize; 2]) -> Vec<f32> {
+    let mut all = vec![0.0; matrices.len()];
+    for (from, to) in matrices.chunks(rows * columns).zip(all.chunks_mut(rows * columns)) {
+        transpose(from, columns, [rows, columns], to, rows);
+    }
+    all
 }
 
 /// Weights are `[outputs, side, side, channels]`.
@@ -77,6 +94,7 @@ struct Convolution {
 struct Band<'a> {
     padded: &'a [f32],
     starts: &'a [usize],
+    taps: &'a [usize],
     /// The gradient of their outputs.
     gradient: &'a [f32],
     /// For each pooled output, which patch of its window it came from.
@@ -117,7 +135,7 @@ impl Convolution {
         let mut unpooled = Vec::new();
         let bias = bias.repeat(self.values(self.band().min(starts.len())) / outputs);
         for (group, starts) in patches.groups(images, &starts) {
-            patches.pad(group, &mut padded);
+            let padded = patches.pad(group, &mut padded);
             for band in starts.chunks(self.band()) {
                 let first = output.len();
                 unpooled.clear();
@@ -125,9 +143,9 @@ impl Convolution {
                 let weight = Matrix::new(&weight, outputs);
                 if is_tuned() {
                     let to = Output::Appended { to, bias: &[] };
-                    multiply_indirect(&padded, [band, &taps].map(Axis::Listed), weight, to);
+                    multiply_indirect(padded, [band, &taps].map(Axis::Listed), weight, to);
                 } else {
-                    let rows = Matrix::new(patches.gather(&padded, band, &mut buffer), size);
+                    let rows = Matrix::new(patches.gather(padded, band, &mut buffer), size);
                     append_product(rows, weight, &[], to);
                 }
                 output.resize(first + self.values(band.len()), 0.0);
@@ -173,15 +191,17 @@ impl Convolution {
         });
         let mut buffers = Default::default();
         let mut first = 0;
+        let taps = patches.taps();
+        let size = if sparse.is_some() { SPARSE_PATCHES } else { self.band() };
         for (group, starts) in patches.groups(images, &starts) {
-            patches.pad(group, &mut padded);
-            for starts in starts.chunks(if sparse.is_some() { SPARSE_PATCHES } else { self.band() })
-            {
+            let padded = patches.pad(group, &mut padded);
+            for starts in starts.chunks(size) {
                 let here = first..first + self.values(starts.len());
                 first = here.end;
                 let band = Band {
-                    padded: &padded,
+                    padded,
                     starts,
+                    taps: &taps,
                     gradient: &gradient[here.clone()],
                     argmax: argmax.get(here).unwrap_or_default(),
                     weight,
@@ -209,7 +229,8 @@ impl Convolution {
 
     /// Adds a band's part of the gradients.
     fn add_dense(self, band: Band<'_>, [buffer, unpooled]: &mut [Vec<f32>; 2]) {
-        let Band { padded, starts, mut gradient, argmax, weight, grad_weight, grad_padded } = band;
+        let Band { padded, starts, taps, mut gradient, argmax, weight, grad_weight, grad_padded } =
+            band;
         let Self { patches, outputs, pools, .. } = self;
         if pools {
             let unpooled = at_least(unpooled, starts.len() * outputs);
@@ -237,7 +258,7 @@ impl Convolution {
         let size = patches.size();
         if is_tuned() {
             let to = Output::Rows { to: grad_weight, step: outputs, accumulates: true };
-            multiply_indirect(padded, [&patches.taps(), starts].map(Axis::Listed), gradient, to);
+            multiply_indirect(padded, [taps, starts].map(Axis::Listed), gradient, to);
         } else {
             let rows = Matrix::new(patches.gather(padded, starts, buffer), size);
             multiply(rows.transposed(), gradient, grad_weight, outputs, true);
@@ -251,7 +272,7 @@ impl Convolution {
 
     /// As [`Convolution::add_dense`], behind a max pooling.
     fn add_sparse(self, band: Band<'_>, [by_filter, by_patch]: &mut [Sparse; 2]) {
-        let Band { padded, starts, gradient, argmax, weight, grad_weight, grad_padded } = band;
+        let Band { padded, starts, gradient, argmax, weight, grad_weight, grad_padded, .. } = band;
         let Self { patches, outputs, .. } = self;
         let run = patches.run();
         let line = patches.line();
@@ -291,13 +312,13 @@ impl Convolution {
         let Patches { shape: [.., channels], side, before, .. } = self.patches;
         let area = side * side;
         let outputs = self.outputs;
-        let rotated = |at: usize| {
-            let channel = at / (area * outputs);
-            let pixel = at / outputs % area;
-            let output = at % outputs;
-            weight[(output * area + area - 1 - pixel) * channels + channel]
-        };
-        let rotated: Vec<f32> = (0..weight.len()).map(rotated).collect();
+        // From `[outputs, area, channels]` to `[channels, area, outputs]`.
+        let mut rotated = vec![0.0; weight.len()];
+        for pixel in 0..area {
+            let (from, to) =
+                (&weight[(area - 1 - pixel) * channels..], &mut rotated[pixel * outputs..]);
+            transpose(from, area * channels, [outputs, channels], to, area * outputs);
+        }
         let shape = self.patches.output(outputs);
         let patches = Patches { shape, side, stride: 1, before: side - 1 - before };
         let convolution = Self { patches, outputs: channels, pools: false, rectifies: false };
@@ -309,7 +330,7 @@ impl Convolution {
 mod tests {
     use super::*;
     use crate::kernels::comparison::{assert_same, random_tensor, scaled};
-    use crate::kernels::images::{Pooling, channels_first};
+    use crate::kernels::images::{Pooling, channels_first, channels_last};
     use burn::module::Param;
     use burn::nn::PaddingConfig2d;
     use burn::nn::conv::Conv2dConfig;

@@ -85,11 +85,16 @@ impl Patches {
             .map(move |offset| offset..offset + width * channels)
     }
 
-    /// Copies a group into `padded`, whose padding stays as it is.
-    pub(super) fn pad(self, group: &[f32], padded: &mut [f32]) {
+    /// The padded group: a copy in `padded`, whose padding stays as it is, unless none is needed.
+    pub(super) fn pad<'a>(self, group: &'a [f32], padded: &'a mut [f32]) -> &'a [f32] {
+        // `gather` reads whole blocks.
+        if self.side == 1 && self.run().is_multiple_of(BLOCK) {
+            return group;
+        }
         for (to, row) in self.rows(group).zip(group.chunks_exact(self.shape[2] * self.shape[3])) {
             padded[to].copy_from_slice(row);
         }
+        padded
     }
 
     /// Appends what `padded` has in the place of `group` to `images`.
