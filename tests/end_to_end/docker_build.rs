@@ -23,10 +23,16 @@ fn checkout() -> Sandbox {
 /// Runs the script, and expects it to end with the exit code of `docker build`.
 #[track_caller]
 fn build(sandbox: &Sandbox, arguments: &[&str], code: i32) {
+    build_ending_with(sandbox, arguments, code, code);
+}
+
+#[track_caller]
+fn build_ending_with(sandbox: &Sandbox, arguments: &[&str], docker_code: i32, code: i32) {
     let path = format!("{}:{}", sandbox.path("bin").display(), std::env::var("PATH").unwrap());
     let mut command = Command::new("bash");
     command.arg(sandbox.path("docker/build")).args(arguments).env_remove("WALLABY_SECRET_FILE");
-    let output = command.env("PATH", path).env("BUILD_CODE", code.to_string()).output().unwrap();
+    let output =
+        command.env("PATH", path).env("BUILD_CODE", docker_code.to_string()).output().unwrap();
     assert_eq!(output.status.code(), Some(code), "{output:?}");
 }
 
@@ -59,4 +65,21 @@ fn a_python_build_selects_its_compose_file_and_keeps_the_secret_readable() {
         assert_eq!(sandbox.read(".env"), format!("WALLABY_SLOTS=2\n{PYTHON_CLUSTER}"));
         assert_eq!(secret(&sandbox).1, 0o444);
     }
+}
+
+#[test]
+fn a_gpu_server_needs_its_own_packages_and_selects_its_compose_file() {
+    let sandbox = checkout();
+    let requirements = sandbox.path("requirements.txt");
+    let own = ["--python", "--gpus", "--requirements", requirements.to_str().unwrap()];
+    build_ending_with(&sandbox, &own, 0, 2);
+    build_ending_with(&sandbox, &own[..2], 0, 2);
+    sandbox.write("requirements.txt", "torch\n-r other.txt\n");
+    build_ending_with(&sandbox, &own, 0, 2);
+    sandbox.write("requirements.txt", "torch\n");
+    build(&sandbox, &own, 0);
+    assert_eq!(
+        sandbox.read(".env"),
+        PYTHON_CLUSTER.replace('\n', ":docker-compose.python-gpu.yml\n")
+    );
 }
