@@ -19,14 +19,14 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
       - run: .ci/release notes "$GITHUB_REF_NAME"
         if: github.event_name == 'push'
       - uses: ./.github/actions/as-root
         with:
-          command: source .ci/setup && install_compilers && .ci/release build dist
+          command: source .ci/setup && install_compilers && debian mesa-vulkan-drivers && .ci/release build dist
       - uses: actions/upload-artifact@v5
         with:
           name: ${{ matrix.runner }}
