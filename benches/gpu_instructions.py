@@ -18,7 +18,8 @@ TERMS_PER_THREAD = 16 * 16
 
 def kernels(wallaby: str, toolkit: pathlib.Path, model: str, folder: pathlib.Path) -> list[pathlib.Path]:
     """The PTX of the products in a training step."""
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", folder / "libcuda.so", ROOT / "tests/gpu/driver.c"], check=True)
+    source = ROOT / "tests/gpu/driver.c"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", folder / "libcuda.so", source], check=True)
     variables = {"CUDA_PATH": toolkit, "LD_LIBRARY_PATH": f"{folder}:{toolkit}/lib", "STAND_IN_CAPABILITY": 86}
     variables |= {"STAND_IN_FOLDER": folder, "HOME": folder}
     command = [wallaby, "bench", "train", "--launches", "--device", "cuda", "--model", model]

@@ -84,7 +84,8 @@ def test_the_vulkan_image_trains_under_compose_and_a_kill_changes_no_result(tmp_
 def test_the_cuda_image_compiles_its_kernels_for_a_driver_from_the_host(tmp_path):
     driver = tmp_path / "driver"
     driver.mkdir()
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", driver / "libcuda.so.1", ROOT / "tests/gpu/driver.c"], check=True)
+    source = ROOT / "tests/gpu/driver.c"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", driver / "libcuda.so.1", source], check=True)
     driver.chmod(0o777)
     docker = ["docker", "run", "--rm", "--network", "none", "-v", f"{driver}:/usr/local/nvidia/lib64"]
     docker += ["-e", "STAND_IN_FOLDER=/usr/local/nvidia/lib64", load("cuda")]
