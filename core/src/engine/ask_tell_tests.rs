@@ -2,6 +2,7 @@ use super::*;
 use crate::constraint::Constraint;
 use crate::engine::check_decisions;
 use crate::program::{Dynamic, ProgramSpec};
+use crate::search::importance::Undetermined;
 use crate::space::{Scale, Space};
 use crate::spec::{Direction, EPOCHS, Inputs, Ranking, SamplerKind};
 use crate::testing::creation;
@@ -38,7 +39,7 @@ fn loss(value: f64) -> Metrics {
 
 #[test]
 fn pruned_trials_count_for_importance_only_if_early_values_say_something() {
-    let has_importance = |early: fn(f64) -> f64| {
+    let has_importance = |early: fn(f64) -> f64, patience: Option<u32>| {
         let (mut session, _) = session();
         for count in 0..20 {
             let trial = session.ask(&search(Some(SamplerKind::Sobol)), 40).unwrap();
@@ -52,12 +53,15 @@ fn pruned_trials_count_for_importance_only_if_early_values_say_something() {
             };
             session.tell(trial, outcome).unwrap();
         }
-        let study = session.study();
+        let mut study = session.study().clone();
+        study.creation.spec.search.patience = patience;
         study.importance_for(&study.creation.spec.objective).map(|_| ())
     };
-    assert_eq!(has_importance(|x| x + 1.0), Ok(()));
-    let too_few = crate::search::importance::Undetermined::TooFewResults { found: 6, needed: 10 };
-    assert_eq!(has_importance(|_| 2.0), Err(too_few));
+    for patience in [None, Some(5)] {
+        assert_eq!(has_importance(|x| x + 1.0, patience), Ok(()));
+        let too_few = Undetermined::TooFewResults { found: 6, needed: 10 };
+        assert_eq!(has_importance(|_| 2.0, patience), Err(too_few));
+    }
 }
 
 #[test]

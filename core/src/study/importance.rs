@@ -2,7 +2,6 @@
 
 use super::Study;
 use crate::ids::Epoch;
-use crate::record::TrialEnd;
 use crate::search::importance::{Share, Undetermined, shares};
 use crate::spec::Objective;
 use crate::statistics::deviation;
@@ -49,12 +48,7 @@ impl Study {
             let index = trial.results.binary_search_by_key(&epoch, |result| result.epoch).ok()?;
             trial.results[index].metrics.get(metric).copied()
         };
-        let stops_converged = self.creation.spec.search.patience.is_some();
-        let is_final = |trial: &Trial| match trial.end {
-            Some(TrialEnd::Completed) => true,
-            Some(TrialEnd::Stopped) => stops_converged,
-            _ => false,
-        };
+        let is_final = |trial: &Trial| trial.has_trained_to_its_end(&self.creation.spec);
         let measured = self.trials.iter().filter_map(|trial| Some((trial, value(trial)?)));
         let (mut values, partial): (Vec<_>, Vec<_>) = measured.partition(|it| is_final(it.0));
         if values.is_empty() {

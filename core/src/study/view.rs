@@ -151,11 +151,8 @@ impl Study {
 /// `None` while it is active.
 fn ended(study: &Study, trial: &Trial) -> Option<Seen> {
     let epoch = trial.last_epoch().0;
-    let since_best = epoch.saturating_sub(trial.peak.map_or(0, |peak| peak.epoch.0));
-    let patience = study.creation.spec.search.patience;
     let state = match trial.end.as_ref()? {
-        TrialEnd::Completed => State::Finished,
-        TrialEnd::Stopped if patience.is_some_and(|epochs| since_best >= epochs) => State::Finished,
+        _ if trial.has_trained_to_its_end(&study.creation.spec) => State::Finished,
         TrialEnd::Failed(_) => State::Failed,
         _ => State::Out,
     };

@@ -2,7 +2,7 @@
 
 use super::{EpochResult, Trial};
 use crate::ids::{Digest, Epoch};
-use crate::record::Commit;
+use crate::record::{Commit, TrialEnd};
 use crate::spec::{Direction, Ranking, Spec};
 use crate::unit::Metrics;
 use std::cmp::Ordering;
@@ -48,6 +48,16 @@ fn candidate(result: &EpochResult, spec: &Spec, loss_breaks_ties: bool) -> Optio
 }
 
 impl Trial {
+    /// It has completed, or `search.patience` has stopped it. A pruned trial might have improved further.
+    pub(crate) fn has_trained_to_its_end(&self, spec: &Spec) -> bool {
+        let since_best = self.last_epoch().0.saturating_sub(self.peak.map_or(0, |it| it.epoch.0));
+        match self.end {
+            Some(TrialEnd::Completed) => true,
+            Some(TrialEnd::Stopped) => spec.search.patience.is_some_and(|it| since_best >= it),
+            _ => false,
+        }
+    }
+
     /// Updates the ranking with the newest result.
     pub(super) fn rank_epoch(&mut self, spec: &Spec, loss_breaks_ties: bool) {
         let new = self.results.last().and_then(|result| candidate(result, spec, loss_breaks_ties));
