@@ -144,9 +144,10 @@ impl Differences {
         }
         Err(Error::Unfit(format!(
             "{title} cannot continue with these changes, and is left as it was:\n  {}\n--accept-changes takes \
-             other code, [model], search.space, search.constraints, [resources], [code] and objective.pattern; for \
-             the rest, start a new study, which can learn from this one through search.known",
-            reasons.join("\n  ")
+             other code, and changes of {}; for the rest, start a new study, which can learn from this one \
+             through search.known",
+            reasons.join("\n  "),
+            [CODE_KEYS.as_slice(), &SPACE_KEYS].concat().join(", ")
         )))
     }
 

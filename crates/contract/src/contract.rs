@@ -20,7 +20,7 @@ use wallaby_core::program::ProgramOutput;
 use wallaby_core::unit::Metrics;
 
 const ADVICE: &str = "to resume, it must save in $WALLABY_FOLDER before each report and load from \
-                      there, with model.resumes = true";
+                      there, with edition = 2027 or model.resumes = true";
 
 /// Ranks that have waited this long for a policy may have timed out in a collective.
 const HOLD_MIN: Duration = Duration::from_secs(2);
