@@ -57,5 +57,6 @@ nav:
       - design/training.md
       - design/user-code.md
       - design/data.md
+      - design/heuristics.md
       - design/interfaces.md
       - Contributing: [repository/CONTRIBUTING.md, repository/ARCHITECTURE.md, testing.md, fault-injection.md]
