@@ -2,7 +2,8 @@ name: Nightly
 
 on:
   schedule:
-    - cron: "17 2 * * *"
+    - cron: "17 2 * * 1-6"
+    - cron: "17 2 * * 0"
   workflow_dispatch:
 
 permissions:
@@ -16,7 +17,9 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - id: list
-        run: echo "parts=$(.ci/full --list | jq -cRn '[inputs]')" >>"$GITHUB_OUTPUT"
+        env:
+          WHICH: ${{ github.event.schedule == '17 2 * * 1-6' && 'daily' || 'all' }}
+        run: echo "parts=$(.ci/full --list "$WHICH" | jq -cRn '[inputs]')" >>"$GITHUB_OUTPUT"
 
   full:
     needs: list
