@@ -210,6 +210,11 @@ impl StudyFile {
             .filter(|_| self.stated.contains("run.device") && !self.workload().is_user_code())
     }
 
+    /// The device of a local run; `None` for `auto`, which looks for a GPU only if the study can use one.
+    pub(crate) fn local_device(&self) -> Option<DeviceKind> {
+        self.run.device.or((!self.trains_networks()).then_some(DeviceKind::Cpu))
+    }
+
     /// Whether any of its models can train on a GPU. Trees never do, and user code has its own ways.
     pub(crate) fn trains_networks(&self) -> bool {
         !self.workload().is_user_code() && self.models.families().any(|name| name != "trees")

@@ -92,6 +92,14 @@ class Clouds(Spot):
     def test_gce(self):
         self.preempt_a_run("gce")
 
+    def test_a_run_that_python_resumes_watches_too(self):
+        command = (program(), *RUN, "--set=run.notice=ec2", "--ensure")
+        run = self.halted(*command)
+        run.terminate()
+        self.assertEqual(run.wait(120), 12)
+        self.server.notice.set()
+        self.assertEqual(self.spawn(*command).wait(120), 12)
+
     def test_an_unknown_response_gets_a_warning(self):
         self.server.is_foreign = True
         for cloud, expected in (("azure", "a list of Events"), ("gce", "TRUE or FALSE")):

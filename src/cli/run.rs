@@ -74,8 +74,7 @@ pub(super) fn run(args: &RunArgs, registry: &Registry) -> CommandResult {
     };
     let runnable = match ensured {
         Some(Ensured::Exists(_, Some(mut runnable))) => {
-            runnable.slots = file.run.slots;
-            runnable.mirror = Some(file.run.mirror.clone());
+            runnable.restate(&file);
             // `wallaby.run` compares the files of a function or class itself.
             runnable.has_checked_files = args.ensure
                 && file.models.0.iter().all(|model| ProgramKind::Command.code(model).is_none());

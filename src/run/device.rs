@@ -22,11 +22,16 @@ pub(crate) fn open(
     if kind.is_some() {
         return Devices::open(kind);
     }
-    if class.is_some_and(|class| canary(cpu.first()).is_ok_and(|own| own == class)) {
+    if class.is_some_and(is_class_of_cpu) {
         return Ok(cpu);
     }
     let best = Devices::open(None)?;
     Ok(if best.kind() == DeviceKind::Cpu || first_use::passes(&best) { best } else { cpu })
+}
+
+/// Whether this machine's CPU computes the bits of this numerics class.
+pub(crate) fn is_class_of_cpu(class: Digest) -> bool {
+    canary(Devices::cpu().first()).is_ok_and(|own| own == class)
 }
 
 /// Runs `work` for all slots concurrently, one thread each.

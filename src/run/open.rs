@@ -24,8 +24,7 @@ use wallaby_core::ids::{Seq, Timestamp};
 use wallaby_core::record::{Creation, JournalEntry, Record};
 use wallaby_core::study::Study;
 use wallaby_journal::{Journal, Recovery};
-use wallaby_train::Devices;
-use wallaby_train::Registry;
+use wallaby_train::{DeviceKind, Devices, Registry};
 use wallaby_util::scratch::remove_stale;
 
 /// The id of the only study in a run folder.
@@ -54,12 +53,13 @@ pub(crate) struct OpenRun {
 
 impl OpenRun {
     /// Opens a run. If its journal is empty, stores the data first, from `prepared` or by reading
-    /// it again.
+    /// it again. `slots` and `device` replace the study's own settings.
     pub(crate) async fn open(
         folder: RunFolder,
         lock: Lock,
         prepared: Option<PreparedStudy>,
         slots: Option<u32>,
+        device: Option<Option<DeviceKind>>,
         registry: &Registry,
     ) -> Result<Self, Error> {
         let stored_metadata = folder.metadata()?;
@@ -98,6 +98,7 @@ impl OpenRun {
         let mut file = study_file(&study, registry)?;
         let facts = decode_metadata(&folder, &study)?;
         file.run.slots = slots.or(file.run.slots.filter(|_| !is_restated));
+        file.run.device = device.unwrap_or(file.run.device);
         if let Some(project) = code::folder_of(&file.models)
             && entries.is_empty()
         {
@@ -112,7 +113,7 @@ impl OpenRun {
         }
         let class = study.numerics.last().copied();
         let mut host = ExecutionHost::local_in_class(&file, class)?;
-        let is_choosing = class.is_none() && file.run.device.is_none() && file.trains_networks();
+        let is_choosing = class.is_none() && file.local_device().is_none();
         if let Some(name) = host.devices.first().name().filter(|_| is_choosing) {
             let on_gpus = execution(&host, &folder, &file, registry, &study.creation, &blobs)?;
             if let Some(why) = device::why_slower(&on_gpus, &study.creation, file.run.slots) {

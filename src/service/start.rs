@@ -113,17 +113,9 @@ impl Service {
         let (folder, lock) =
             choose_folder(&mut prepared, placement.run, runs, placement.new, &*self.warnings)?;
         let table = (!folder.journal().exists()).then_some(table);
-        let notice = prepared.file.run.notice;
-        let (slots, mirror) = (prepared.file.run.slots, Some(prepared.file.run.mirror.clone()));
-        Ok((
-            Runnable {
-                prepared: Some(Box::new(prepared)),
-                slots,
-                mirror,
-                notice,
-                ..Runnable::new(folder, lock)
-            },
-            table,
-        ))
+        let mut runnable = Runnable::new(folder, lock);
+        runnable.restate(&prepared.file);
+        runnable.prepared = Some(Box::new(prepared));
+        Ok((runnable, table))
     }
 }

@@ -40,7 +40,7 @@ use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::JournalEntry;
 use wallaby_core::study::{Phase, Study};
-use wallaby_train::{Registry, canary};
+use wallaby_train::{DeviceKind, Registry, canary};
 
 /// How often the live view polls the units in flight.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -56,9 +56,11 @@ pub(crate) struct Runnable {
     /// Whether the caller has already reported changes of the files that the code names.
     pub(crate) has_checked_files: bool,
     /// `run.mirror`, if the caller has stated the study again.
-    pub(crate) mirror: Option<Option<wallaby_mirror::Location>>,
+    mirror: Option<Option<wallaby_mirror::Location>>,
     /// `run.notice`, likewise.
-    pub(crate) notice: Option<crate::study_file::cloud::Cloud>,
+    notice: Option<crate::study_file::cloud::Cloud>,
+    /// `run.device`, if that study states the key.
+    device: Option<Option<DeviceKind>>,
 }
 
 impl Runnable {
@@ -71,7 +73,16 @@ impl Runnable {
             has_checked_files: false,
             mirror: None,
             notice: None,
+            device: None,
         }
+    }
+
+    /// Takes the settings that describe this machine from a study that the caller has stated again.
+    pub(crate) fn restate(&mut self, file: &crate::study_file::StudyFile) {
+        self.slots = file.run.slots;
+        self.mirror = Some(file.run.mirror.clone());
+        self.notice = file.run.notice;
+        self.device = file.stated.contains("run.device").then_some(file.run.device);
     }
 }
 
@@ -104,7 +115,7 @@ impl Frontend for Silent {
 
 /// Runs the study, leaves its results in the folder, and passes its final state to `conclude`.
 pub(crate) fn train<T>(
-    Runnable { folder, lock, prepared, slots, has_checked_files, mirror, notice }: Runnable,
+    Runnable { folder, lock, prepared, slots, has_checked_files, mirror, notice, device }: Runnable,
     registry: &Registry,
     view: Arc<dyn Frontend>,
     conclude: impl FnOnce(&OpenRun, &Study) -> Result<T, Error>,
@@ -115,7 +126,8 @@ pub(crate) fn train<T>(
     let outcome = runtime.block_on(async {
         let stated = prepared.as_ref().map(|prepared| prepared.file.run.clone());
         let mut run =
-            OpenRun::open(folder, lock, prepared.map(|boxed| *boxed), slots, registry).await?;
+            OpenRun::open(folder, lock, prepared.map(|boxed| *boxed), slots, device, registry)
+                .await?;
         if let Some(stated) = stated {
             // These may differ from those that it started with.
             (run.file.run.tensorboard, run.file.run.webhook) = (stated.tensorboard, stated.webhook);

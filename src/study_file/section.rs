@@ -238,7 +238,7 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "epochs",
-                "Epochs per trial, unless it is stopped early; default: 10, or 1 for a command or function. These also take `\"any\"`, the default of the edition",
+                "Epochs per trial, unless it is stopped early; default: 10, or 1 for a command or function without `[data]`. These also take `\"any\"`, the default of the edition",
             ),
             (
                 "progress",

@@ -85,6 +85,23 @@ fn auto_checks_a_gpu_once_and_keeps_a_study_on_the_device_that_it_began_on() {
     );
     assert!(!wallaby("run s.toml --run second", true).err.contains("checking"));
     wallaby("verify first", true);
+
+    // A command that names a device overrides the one that the study began with.
+    let longer = |run: &str, epochs: u32, device: &str| {
+        let settings = format!("--set budget.epochs={epochs} --set run.device={device}");
+        format!("run s.toml --run {run} --accept-changes {settings}")
+    };
+    wallaby("run s.toml --run named --set run.device=wgpu", true);
+    assert!(wallaby(&longer("named", 3, "cpu"), false).err.contains("numerics class changes"));
+    wallaby("run s.toml --run moved", false);
+    wallaby(&longer("moved", 3, "wgpu"), true);
+    let predicted = wallaby("predict moved --data rows.csv", false).err;
+    assert!(predicted.contains("not the study's device"), "{predicted}");
+
+    std::fs::remove_dir_all(&cache).unwrap();
+    let trees =
+        wallaby("run s.toml --run trees --set model.family=trees --set run.device=auto", true);
+    assert!(!trees.err.contains("checking"), "{}", trees.err);
 }
 
 #[cfg(not(any(feature = "wgpu", feature = "cuda")))]

@@ -29,8 +29,11 @@ pub(crate) fn why_slower(
     let used = |devices: &Devices| {
         u64::from(slots.unwrap_or(devices.slots())).min(spec.trials_max()).max(1) as u32
     };
-    // Cores work independently, while the slots of a GPU share it.
     let cpu = Devices::cpu().tuned(true);
+    if spec.models.families().any(|name| name == "trees") && used(gpus) < used(&cpu) {
+        return Some(format!("would leave this study's trees only {} cores", used(gpus)));
+    }
+    // Cores work independently, while the slots of a GPU share it.
     let on_cpu = attempt(|| race.speed(&cpu, 1)).ok()? * f64::from(used(&cpu).min(cpu.slots()));
     match attempt(|| race.speed(gpus, used(gpus).min(gpus.slots()))) {
         Ok(on_gpus) if on_gpus >= on_cpu => None,

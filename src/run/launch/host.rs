@@ -27,7 +27,7 @@ use wallaby_core::study::Study;
 use wallaby_data::shards::cache::ShardCache;
 use wallaby_programs::Machine;
 use wallaby_train::executor::{CachedShards, Memory, StudyData};
-use wallaby_train::{Devices, Hosting, Registry};
+use wallaby_train::{DeviceKind, Devices, Hosting, Registry};
 use wallaby_util::gpus::Gpus;
 
 /// The environment variable that injects faults, for end-to-end tests.
@@ -54,7 +54,7 @@ impl ExecutionHost {
 
     /// The same for a study that has trained in this numerics class.
     pub(crate) fn local_in_class(file: &StudyFile, class: Option<Digest>) -> Result<Self, Error> {
-        Ok(Self::with_devices(file, device::open(file.run.device, class)?))
+        Ok(Self::with_devices(file, device::open(file.local_device(), class)?))
     }
 
     pub(crate) fn with_devices(file: &StudyFile, devices: Devices) -> Self {
@@ -179,10 +179,16 @@ pub(crate) fn local_execution(
     }
     let (creation, class) = (&study.creation, study.numerics.last().copied());
     // A study that trained on a GPU can be used on any machine.
-    let devices = device::open(file.run.device, class).unwrap_or_else(|error| {
+    let devices = device::open(file.local_device(), class).unwrap_or_else(|error| {
         report(&format!("computing on the CPU, since the study's device is unavailable: {error}"));
         Devices::cpu()
     });
+    let is_chosen = file.local_device().is_none() && devices.kind() == DeviceKind::Cpu;
+    if is_chosen && class.is_some_and(|class| !device::is_class_of_cpu(class)) {
+        report(
+            "computing on the CPU, which is not the study's device, so the last digits may differ",
+        );
+    }
     let memory = Memory::new(granted(), 1);
     let site = ExecutionHost { memory, ..ExecutionHost::with_devices(file, devices) };
     let source = blob_restorer(file, &blobs);

@@ -53,7 +53,8 @@ impl Store {
         let lock = folder.lock()?;
         // That of a killed server would make clients look for this one on another machine.
         let _ = std::fs::remove_file(path.join(super::ADDRESS));
-        let run = runtime.block_on(OpenRun::open(folder, lock, prepared, Some(1), registry))?;
+        let run =
+            runtime.block_on(OpenRun::open(folder, lock, prepared, Some(1), None, registry))?;
         if run.journal_lost {
             report(&format!("{} is missing: its trials are lost", run.folder.journal().display()));
         }

@@ -117,7 +117,8 @@ async fn run(
     input.write("study.json", study(slots, unit_millis).as_bytes())?;
     let prepared = prepare_quietly(read_study(&input.join("study.json"), &[], &registry)?)?;
     let run = RunFolder::at(&folder.join("run"));
-    let run = OpenRun::open(run.clone(), run.lock()?, Some(prepared), None, &registry).await?;
+    let run =
+        OpenRun::open(run.clone(), run.lock()?, Some(prepared), None, None, &registry).await?;
     let mut node = Node::start(NodeArgs {
         slots,
         numerics: Digest([0; 32]),
