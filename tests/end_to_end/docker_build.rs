@@ -76,7 +76,10 @@ fn a_gpu_server_needs_its_own_packages_and_selects_its_compose_file() {
     build_ending_with(&sandbox, &own[..2], 0, 2);
     sandbox.write("requirements.txt", "torch\n-r other.txt\n");
     build_ending_with(&sandbox, &own, 0, 2);
-    sandbox.write("requirements.txt", "torch\n");
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    std::fs::write(&requirements, utf16("\u{feff}-r other.txt\r\n")).unwrap();
+    build_ending_with(&sandbox, &own, 0, 2);
+    sandbox.write("requirements.txt", "torch\n-e git+https://example.com/own.git#egg=own\n");
     build(&sandbox, &own, 0);
     assert_eq!(
         sandbox.read(".env"),
