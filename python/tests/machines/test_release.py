@@ -73,7 +73,7 @@ def test_the_vulkan_image_trains_under_compose_and_a_kill_changes_no_result(tmp_
         while not any(objectives(shell(f"{wallaby} trials killed --json")).values()):
             time.sleep(0.1)
         shell("docker kill $COMPOSE_PROJECT_NAME-node-4")
-        assert json.loads(shell(f"{wallaby} status killed --json"))["state"] == "running"
+        assert json.loads(shell(f"{wallaby} status killed --json"))["phase"] == "running"
         shell(f"{wallaby} wait killed")
         calm, killed = (objectives(shell(f"{wallaby} trials {name} --json")) for name in ("calm", "killed"))
         assert len(calm) == 4 and all(calm.values()) and killed == calm
@@ -85,7 +85,8 @@ def test_the_cuda_image_compiles_its_kernels_for_a_driver_from_the_host(tmp_path
     driver = tmp_path / "driver"
     driver.mkdir()
     source = ROOT / "tests/gpu/driver.c"
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", driver / "libcuda.so.1", source], check=True)
+    # NVRTC would call private functions of a `libcuda.so.1`, which the stand-in lacks.
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", driver / "libcuda.so", source], check=True)
     driver.chmod(0o777)
     docker = ["docker", "run", "--rm", "--network", "none", "-v", f"{driver}:/usr/local/nvidia/lib64"]
     docker += ["-e", "STAND_IN_FOLDER=/usr/local/nvidia/lib64", load("cuda")]
