@@ -230,7 +230,7 @@ class Owners(Lab):
 
         token = f"Bearer {added.stdout.strip()}"
         self.assertEqual(self.wait_for(lambda: (it := post("")) != 401 and it), 403)
-        self.assertEqual(post("?force=true"), 200)
+        self.assertEqual([post(f"?force={it}") for it in ("false", "yes", "true")], [403, 400, 200])
         self.assertEqual(self.json("status", "study")["priority"], 7)
 
 

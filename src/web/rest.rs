@@ -15,11 +15,11 @@ use axum::response::Response;
 use axum::routing::{MethodFilter, get, on};
 use axum::{Extension, Json, Router};
 use schemars::JsonSchema;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use wallaby_actors::cluster::api_types::is_forcing;
 use wallaby_actors::cluster::operations::{Pool, Rest};
 use wallaby_links::port::check_announced_length;
 
@@ -124,6 +124,13 @@ fn erase<P: FromPath, Q: 'static, R: Reply>(
     })
 }
 
+/// The query parameter that allows a change of another user's study.
+#[derive(Deserialize)]
+struct Force {
+    #[serde(default)]
+    force: bool,
+}
+
 async fn handle(
     operation: Operation,
     handler: ErasedHandler,
@@ -143,11 +150,11 @@ async fn handle(
     let key = key.map(|key| String::from_utf8_lossy(key.as_bytes()).into_owned());
     let warnings = Arc::<Mutex<Vec<String>>>::default();
     let sink = Arc::clone(&warnings);
-    let service = service.forcing(is_forcing(&head.uri)).with_idempotency_key(key).with_warnings(
-        move |warning| {
-            sink.lock().unwrap_or_else(PoisonError::into_inner).push(warning.to_owned());
-        },
-    );
+    let Query(Force { force }) = Query::try_from_uri(&head.uri)
+        .map_err(|_| invalid("force: expected true or false, at most once"))?;
+    let service = service.forcing(force).with_idempotency_key(key).with_warnings(move |warning| {
+        sink.lock().unwrap_or_else(PoisonError::into_inner).push(warning.to_owned());
+    });
     let permit = state.limits.acquire(operation).await?;
     let reply_context = ReplyContext { warnings: Arc::clone(&warnings), permit };
     let is_read = head.method.is_safe();

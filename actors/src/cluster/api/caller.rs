@@ -33,7 +33,8 @@ impl Caller {
         let peer = peer.map(|ConnectInfo(peer)| peer.ip().to_string());
         let address = text(&parts.headers, FROM_HEADER).or(peer).unwrap_or_default();
         let author = Author::new(&text(&parts.headers, USER_HEADER).unwrap_or_default(), &address);
-        Self { author, is_forcing: is_forcing(&parts.uri) }
+        // A client that names no user holds the secret, and may predate owners.
+        Self { is_forcing: is_forcing(&parts.uri) || author.user.is_empty(), author }
     }
 
     pub(super) fn is_stranger_to(&self, study: &CatalogEntry) -> bool {
