@@ -93,7 +93,7 @@ class Clouds(Spot):
         self.preempt_a_run("gce")
 
     def test_a_run_that_python_resumes_watches_too(self):
-        command = (program(), *RUN, "--set=run.notice=ec2", "--ensure")
+        command = (program(), *RUN, "--set=run.notice=ec2", "--run", "again", "--ensure")
         run = self.halted(*command)
         run.terminate()
         self.assertEqual(run.wait(120), 12)

@@ -634,7 +634,7 @@ class Page(unittest.TestCase):
             for path, body, needed in [
                 ("/api/v1/studies", None, 1),
                 ("/api/v1/studies/people/figures", None, 1),
-                ("/api/v1/studies/people/priority/20", {}, 2),
+                ("/api/v1/studies/people/priority/20?force=true", {}, 2),
                 ("/api/v1/nodes/nobody/drain", {}, 3),
                 # Which is refused to all, in other words.
                 ("/api/v1/check", {"file": '[data]\npath = "/etc/passwd"\n'}, 2),
@@ -644,7 +644,7 @@ class Page(unittest.TestCase):
                     self.assertEqual(status == 403, allowed < needed, status)
         self.assertEqual(self.status("/api/v1/studies", None, {}), 401)
         # In the browser a viewer sees the study, and nothing that would change it.
-        page = self.browse(expected=["401"])
+        page = self.browse(expected=["401", "403.*/pause'"])
         page.goto(f"{self.root}/studies/people")
         page.fill("#token", "a wrong one")
         page.click("text=Log in")
@@ -662,8 +662,11 @@ class Page(unittest.TestCase):
         page.reload()
         page.fill("#token", tokens["user"])
         page.click("text=Log in")
+        questions = []
+        page.on("dialog", lambda dialog: (questions.append(dialog.message), dialog.accept()))
         page.click("text=Pause")
         page.wait_for_selector(".state-paused")
+        self.assertRegex(*questions, r"^people belongs to \S+\. Change it anyway\?$")
         events = [json.loads(line) for line in self.wallaby("events", "--json").splitlines()]
         paused = next(event for event in events if event["kind"] == "study-paused")
         self.assertTrue(paused["user"].startswith("ann-user@"), paused)

@@ -271,6 +271,8 @@ class Cluster(Conformance, unittest.TestCase):
         listen, cls.port = free_ports(2)
         cls.cli("cluster", "init", "one")
         cls.variables |= {"WALLABY_CLUSTER": "one/cluster.toml", "WALLABY_CLUSTER_SEEDS": f"127.0.0.1:{listen}"}
+        # The command line and the token are one user, who owns all studies.
+        cls.variables["USER"] = "ann"
         flags = f"--listen 127.0.0.1:{listen} --web 127.0.0.1:{cls.port} --user {os.geteuid()}"
         node = cls.spawn("node", *flags.split(), "--python", sys.executable)
         assert any("takes part" in line for line in iter(node.stdout.readline, ""))

@@ -72,6 +72,7 @@ class Variables(Project):
         with tarfile.open(pathlib.Path(__file__).parents[2] / "tests/fixtures/format-9-env.tar.gz") as archive:
             archive.extractall(self.root, filter="tar")
         self.environment["WALLABY_CLUSTER_SECRET_FILE"] = f"{self.root}/stored/cluster.secret"
+        self.environment["USER"] = "operator"
         self.start_cluster(1, lambda _: ["--user", os.geteuid()])
         self.wallaby("wait", "s")
         self.wallaby("extend", "s", "--trials=2")

@@ -95,7 +95,7 @@ fn json_keys_of_every_listing_are_stable() {
              state_blake3 study test trial weights weights_blake3 within_noise",
         ),
         (&["export", run, "--format", "json", "--json"], "bytes path rows table"),
-        (&["clean", "--json"], "bytes files removed run why"),
+        (&["clean", "--json"], "bytes due files removed run why"),
     ] {
         let listed = sandbox.wallaby(arguments).finish().expect(0).out;
         assert_eq!(keys(&listed).join(" "), expected, "{arguments:?}");
