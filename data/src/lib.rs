@@ -39,6 +39,7 @@ pub use metric::{METRICS, Metric, more_is_better};
 pub use partition::file_format::PartitionError;
 pub use partition::folds::Folds;
 pub use partition::partition_rows::{PartitionRows, RowsLost};
+pub use partition::row_subset::RowSubset;
 pub use partition::stored_partition::{OpenError, open as open_partition};
 pub use partition::write::{PartitionFile, PartitionFiles};
 pub use partition::{Partition, Target, Width};

@@ -5,6 +5,7 @@ pub(crate) mod file_format;
 pub(crate) mod file_reader;
 pub(crate) mod folds;
 pub(crate) mod partition_rows;
+pub(crate) mod row_subset;
 pub(crate) mod series;
 pub(crate) mod shuffle;
 pub(crate) mod split;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use wallaby_core::ids::Digest;
 use wallaby_core::parameter::Parameter;
 use wallaby_core::value::Config;
-use wallaby_data::{Folds, PartitionRows, Problem, RowsLost, Target, Width};
+use wallaby_data::{Folds, PartitionRows, Problem, RowSubset};
 
 /// The start of a checkpoint, with its version. It is followed by a byte that says whether only the
 /// last model predicts, and then by each model, prefixed with its length as a little-endian `u64`.
@@ -227,60 +227,4 @@ pub fn averaged<E>(all: impl Iterator<Item = Result<Vec<f32>, E>>) -> Result<Vec
         count += 1.0;
     }
     Ok(sums.into_iter().map(|sum| (sum / count) as f32).collect())
-}
-
-/// Some rows of a partition, without a copy of their inputs.
-#[derive(Debug)]
-struct RowSubset<'a> {
-    all: &'a dyn PartitionRows,
-    rows: Vec<usize>,
-    target: Target,
-}
-
-impl<'a> RowSubset<'a> {
-    fn new(all: &'a dyn PartitionRows, rows: Vec<usize>) -> Self {
-        Self { all, target: all.target().select(&rows), rows }
-    }
-
-    fn parent_indices(&self, examples: &[usize]) -> Vec<usize> {
-        examples.iter().map(|example| self.rows[*example]).collect()
-    }
-}
-
-impl PartitionRows for RowSubset<'_> {
-    fn width(&self) -> Width {
-        self.all.width()
-    }
-
-    fn steps(&self) -> usize {
-        self.all.steps()
-    }
-
-    fn target(&self) -> &Target {
-        &self.target
-    }
-
-    fn is_whole(&self) -> bool {
-        self.all.is_whole()
-    }
-
-    fn memory_bytes(&self) -> usize {
-        self.all.memory_bytes()
-    }
-
-    fn numbers(&self, examples: &[usize], visit: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost> {
-        self.all.numbers(&self.parent_indices(examples), visit)
-    }
-
-    fn categories(
-        &self,
-        examples: &[usize],
-        visit: &mut dyn FnMut(&[i32]),
-    ) -> Result<(), RowsLost> {
-        self.all.categories(&self.parent_indices(examples), visit)
-    }
-
-    fn pixels(&self, examples: &[usize], visit: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost> {
-        self.all.pixels(&self.parent_indices(examples), visit)
-    }
 }

@@ -7,7 +7,7 @@ use wallaby_core::ids::Digest;
 use wallaby_core::record::Creation;
 use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
-use wallaby_data::{PartitionRows, RowsLost, Target, Width};
+use wallaby_data::{PartitionRows, RowSubset};
 use wallaby_train::{Devices, Family, Progress, Unit, UnitError};
 
 /// A pass is made longer until it takes this long, so that building the model counts little.
@@ -71,8 +71,7 @@ impl Race<'_> {
     }
 
     fn time(&self, devices: &Devices, slots: u32, count: usize) -> Result<Duration, UnitError> {
-        let target = self.rows.target().select(&(0..count).collect::<Vec<_>>());
-        let head = Head { all: self.rows, target };
+        let head = RowSubset::new(self.rows, (0..count).collect());
         let partition = Some(Digest::of(format!("the first {count} rows").as_bytes()));
         let (problem, seed) = (&self.execution.data.problem, Seed::of_study(0));
         let began = Instant::now();
@@ -82,50 +81,5 @@ impl Race<'_> {
             self.family.train(&Unit { partition, ..first }, &head)
         })?;
         Ok(began.elapsed())
-    }
-}
-
-/// The first examples of a partition.
-#[derive(Debug)]
-struct Head<'a> {
-    all: &'a dyn PartitionRows,
-    target: Target,
-}
-
-impl PartitionRows for Head<'_> {
-    fn width(&self) -> Width {
-        self.all.width()
-    }
-
-    fn steps(&self) -> usize {
-        self.all.steps()
-    }
-
-    fn target(&self) -> &Target {
-        &self.target
-    }
-
-    fn is_whole(&self) -> bool {
-        self.all.is_whole()
-    }
-
-    fn memory_bytes(&self) -> usize {
-        self.all.memory_bytes()
-    }
-
-    fn numbers(&self, examples: &[usize], visit: &mut dyn FnMut(&[f32])) -> Result<(), RowsLost> {
-        self.all.numbers(examples, visit)
-    }
-
-    fn categories(
-        &self,
-        examples: &[usize],
-        visit: &mut dyn FnMut(&[i32]),
-    ) -> Result<(), RowsLost> {
-        self.all.categories(examples, visit)
-    }
-
-    fn pixels(&self, examples: &[usize], visit: &mut dyn FnMut(&[u8])) -> Result<(), RowsLost> {
-        self.all.pixels(examples, visit)
     }
 }
