@@ -16,10 +16,10 @@ use wallaby_actors::cluster::api_types::StudyPhase;
 
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
 const TABLE: TestStudy = TestStudy { name: "table", trials: 8, epochs: 8, partitions: 6 };
-const STUDIES: [&str; 2] = [TABLE.name, "script"];
+const STUDIES: [&str; 3] = [TABLE.name, "script", "pruned"];
 const END_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Keeps both studies running until the last node is upgraded.
+/// Keeps all studies running until the last node is upgraded.
 const SLOW_UNITS: &str = "delay:700";
 
 const SCRIPT_STUDY: &str = "study.name = 'script'
@@ -35,6 +35,35 @@ budget.epochs = 3
 const SCRIPT: &str = "import sys
 for epoch in range(1, 4):
     print(f'epoch {epoch} loss: {float(sys.argv[1]) / epoch}', flush=True)
+";
+
+/// The old release's default sampler and `auto` must make the same decisions under a new leader.
+const PRUNED_STUDY: &str = "study.name = 'pruned'
+objective.metric = 'loss'
+model.command = 'python3 resuming.py {x}'
+model.resumes = true
+search.space.x = { low = 0.0, high = 1.0 }
+search.policy = 'auto'
+budget.trials = 90
+budget.epochs = 9
+";
+
+/// Each loss depends on the saved state, so a checkpoint that one release restores wrongly changes the hashes.
+const RESUMING_SCRIPT: &str = "import os, pathlib, sys
+file = pathlib.Path(os.environ['WALLABY_FOLDER'], 'state')
+done, loss = map(float, file.read_text().split()) if file.exists() else (0, 1)
+for epoch in range(int(done) + 1, 10):
+    loss *= 0.5 + abs(float(sys.argv[1]) - 0.3) / 2
+    file.write_text(f'{epoch} {loss}')
+    print(f'epoch {epoch} loss: {loss}', flush=True)
+";
+
+const EDITION_STUDY: &str = "edition = 2027
+study.name = 'edition'
+objective.metric = 'loss'
+model.command = 'python3 resuming.py {x}'
+search.space.x = { low = 0.0, high = 1.0 }
+budget.trials = 6
 ";
 
 /// Starts the old binary on the nodes that have not been upgraded.
@@ -54,7 +83,7 @@ impl Launch for Releases {
     }
 }
 
-/// Starts a cluster of the old binary, and submits both studies with the old client.
+/// Starts a cluster of the old binary, and submits all studies with the old client.
 fn start_old(old: &Path, faults: &'static str) -> (Cluster, Rc<[Cell<bool>; 3]>) {
     let is_upgraded = Rc::default();
     let loopback = Loopback::new(NODES.len());
@@ -67,10 +96,14 @@ fn start_old(old: &Path, faults: &'static str) -> (Cluster, Rc<[Cell<bool>; 3]>)
     TABLE.write(&cluster.sandbox);
     cluster.sandbox.write("code/study.toml", SCRIPT_STUDY);
     cluster.sandbox.write("code/train.py", SCRIPT);
+    cluster.sandbox.write("code/pruned.toml", PRUNED_STUDY);
+    cluster.sandbox.write("code/edition.toml", EDITION_STUDY);
+    cluster.sandbox.write("code/resuming.py", RESUMING_SCRIPT);
     let table = TABLE.arguments();
     let table: Vec<_> = table.iter().map(String::as_str).collect();
     run_old(&cluster, old, &[&["submit"], &table[..]].concat());
     run_old(&cluster, old, &["submit", "code/study.toml"]);
+    run_old(&cluster, old, &["submit", "code/pruned.toml"]);
     (cluster, is_upgraded)
 }
 
@@ -81,11 +114,12 @@ fn run_old(cluster: &Cluster, old: &Path, arguments: &[&str]) -> String {
     invocation.env("WALLABY_CLUSTER", config.to_str().unwrap()).finish().expect(0).out
 }
 
-/// Waits until both studies have made progress, and `node` has taken part.
+/// Waits until all studies have made progress, and `node` has taken part.
 #[track_caller]
 fn await_work_on(cluster: &Cluster, node: &str) {
     poll_until(&format!("{node} runs a unit"), DEADLINE, || {
-        let running = [cluster.running(STUDIES[0])?, cluster.running(STUDIES[1])?].concat();
+        let running = STUDIES.iter().map(|study| cluster.running(study));
+        let running = running.collect::<Result<Vec<_>, _>>()?.concat();
         ensure(running.iter().any(|unit| unit.node == node), || format!("{running:?}"))
     });
     for study in STUDIES {
@@ -94,7 +128,7 @@ fn await_work_on(cluster: &Cluster, node: &str) {
     }
 }
 
-fn final_hashes(cluster: &Cluster) -> [String; 2] {
+fn final_hashes(cluster: &Cluster) -> [String; 3] {
     STUDIES.map(|study| {
         cluster.await_phase(study, StudyPhase::Ended, END_TIMEOUT);
         assert_eq!(cluster.study(study).unwrap().trials_failed, 0, "{study}");
@@ -107,7 +141,7 @@ fn final_hashes(cluster: &Cluster) -> [String; 2] {
 fn a_rolling_upgrade_with_a_kill_changes_no_result() {
     let old = PathBuf::from(std::env::var_os("WALLABY_OLD_PROGRAM").expect("WALLABY_OLD_PROGRAM"));
     let expected = final_hashes(&start_old(&old, "").0);
-    assert_eq!(expected.each_ref().map(|hashes| hashes.lines().count()), [8, 60]);
+    assert_eq!(expected.each_ref().map(|hashes| hashes.lines().count()), [8, 60, 90]);
 
     let (mut cluster, is_upgraded) = start_old(&old, SLOW_UNITS);
     await_work_on(&cluster, NODES[0]);
@@ -115,6 +149,7 @@ fn a_rolling_upgrade_with_a_kill_changes_no_result() {
     let followers = cluster.followers();
     let leader = cluster.leader();
     for name in [&followers[0], &leader, &followers[1]] {
+        cluster.wallaby(&["submit", "code/edition.toml"]).finish().expect_stderr("on every node");
         if *name == leader {
             cluster.kill(name);
         } else {
@@ -131,4 +166,8 @@ fn a_rolling_upgrade_with_a_kill_changes_no_result() {
     assert!(nodes.iter().all(|node| node.version == env!("CARGO_PKG_VERSION")), "{nodes:#?}");
     assert_eq!(final_hashes(&cluster), expected);
     assert_eq!(STUDIES.map(|study| run_old(&cluster, &old, &["hashes", study])), expected);
+
+    cluster.run_ok(&["submit", "code/edition.toml"]);
+    cluster.await_phase("edition", StudyPhase::Ended, END_TIMEOUT);
+    assert_eq!(cluster.study("edition").unwrap().trials_failed, 0);
 }
