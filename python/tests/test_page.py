@@ -764,6 +764,8 @@ class Page(unittest.TestCase):
             ({"Authorization": "Bearer " + "0" * len(self.token)}, 401),
             ({"Authorization": "Bearer " + self.token, "Origin": "http://elsewhere.example"}, 403),
             ({"Authorization": "Bearer " + self.token, "Host": "elsewhere.example"}, 421),
+            ({"Authorization": "Bearer " + self.token, "Host": "localhost.example:9"}, 421),
+            ({"Authorization": "Bearer " + self.token, "Host": "localhost:9"}, 200),
             ({"Authorization": "Bearer " + self.token, "Sec-Fetch-Site": "same-site"}, 403),
             ({"Authorization": "Bearer " + self.token}, 200),
         ]:

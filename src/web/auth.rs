@@ -119,9 +119,10 @@ impl Authenticator {
     fn check_origin(&self, path: &str, headers: &HeaderMap) -> Result<(), Problem> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let host = text(header::HOST).unwrap_or_default();
-        let local_hosts = ["127.0.0.1", "localhost"].map(|name| format!("{name}:{}", self.port));
+        // A tunnel may forward any port.
+        let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
         if matches!(&*self.credentials, Credentials::Owner { .. })
-            && !local_hosts.iter().any(|local| local == host)
+            && !["127.0.0.1", "localhost"].contains(&name)
         {
             let message = "this server is for this machine only, expected 127.0.0.1 as its name";
             return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, message.to_owned()));
