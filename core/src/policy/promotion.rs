@@ -136,7 +136,7 @@ impl Planner<'_> {
         // Once all trials have started, a rung fills up before the next one spends more on its leaders.
         let promoted = match self.offer.has_trials_left {
             true => promoted.next(),
-            false => promoted.min_by_key(|(it, _)| it.level),
+            false => promoted.min_by_key(|(it, _)| (it.level, it.turn)),
         };
         promoted.map(|(_, step)| step).or_else(start).or_else(|| {
             // Trials that train ahead must not keep each other going.

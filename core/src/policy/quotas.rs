@@ -6,6 +6,7 @@ use crate::ids::{Epoch, TrialId};
 use crate::record::TrialEnd;
 use crate::study::Study;
 use crate::trial::Trial;
+use std::ops::RangeInclusive;
 
 /// One trial in this many passes a rung that predicts well.
 pub(super) const REDUCTION: usize = 4;
@@ -19,6 +20,9 @@ pub(super) const END: Epoch = Epoch(u32::MAX);
 
 /// The leaders of a rung are the trials that it would promote, up to this many.
 const LEADERS_MAX: usize = 3;
+
+/// How many trials are compared to tell whether a rung ranks in reverse.
+const WITNESSES: RangeInclusive<usize> = 4..=32;
 
 /// Trials with their costs, best first.
 pub(super) type Ranking = Vec<(TrialId, f64)>;
@@ -38,6 +42,34 @@ pub(super) fn leader_quota(rankings: &[Ranking], margin: f64) -> usize {
         ((margin * ranks as f64) as usize).div_ceil(leaders)
     };
     later.iter().filter(|it| it.len() > 1).map(quota).max().unwrap_or(0)
+}
+
+/// Whether the trials that ranked worse at a rung did better later, by more than two standard errors.
+/// `rankings` are those of the rung and of all that follow. The latest one with enough trials decides.
+pub(super) fn is_reversed(rankings: &[Ranking]) -> bool {
+    let Some((rung, later)) = rankings.split_first() else { return false };
+    let Some(latest) = later.iter().rfind(|it| it.len() >= *WITNESSES.start()) else {
+        return false;
+    };
+    let costs = |(trial, later): &(TrialId, f64)| {
+        Some((rung.iter().find(|(other, _)| other == trial)?.1, *later))
+    };
+    let pairs: Vec<_> = latest.iter().filter_map(costs).take(*WITNESSES.end()).collect();
+    let n = pairs.len() as f64;
+    let error = libm::sqrt(2.0 * (2.0 * n + 5.0) / (9.0 * n * (n - 1.0)));
+    WITNESSES.contains(&pairs.len()) && kendall_tau(&pairs) < -2.0 * error
+}
+
+/// Kendall's tau-a: concordant minus discordant pairs, as a share of all pairs.
+pub(super) fn kendall_tau(values: &[(f64, f64)]) -> f64 {
+    let sign = |a: f64, b: f64| i64::from(a > b) - i64::from(a < b);
+    let mut balance = 0;
+    for (index, a) in values.iter().enumerate() {
+        for b in &values[..index] {
+            balance += sign(a.0, b.0) * sign(a.1, b.1);
+        }
+    }
+    balance as f64 / (values.len() * (values.len() - 1) / 2) as f64
 }
 
 /// The places of [`SURVIVORS_MIN`] at a rung that fall to this share of a study's trials.

@@ -269,8 +269,13 @@ fn slow_starters_win_within_a_budget_of_trials() {
     for (inputs, slots) in [(NAMED, 2), (Inputs::Arrived, 1), (Inputs::Arrived, 8)] {
         let crossing =
             |config: &Config, epoch: f64| 1.0 + value(config, "x") * (7.0 - epoch) / 13.0;
-        let (study, replayed) = play(of_trials(spec(20, 20, inputs)), slots, 20, crossing);
-        assert!(!replayed.missed_winner && study.trials.len() == 20, "{inputs:?} on {slots} slots");
+        let spec = of_trials(spec(20, 20, inputs));
+        // Restarts leave no budget to finish all trials.
+        for (spec, kind) in [(spec.clone(), "resumes"), (program(spec, false), "restarts")] {
+            let (study, replayed) = play(spec, slots, 20, crossing);
+            let case = format!("{inputs:?} on {slots} slots, {kind}");
+            assert!(!replayed.missed_winner && study.trials.len() == 20, "{case}");
+        }
     }
 }
 

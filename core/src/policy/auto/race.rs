@@ -8,7 +8,7 @@
 
 use super::MARGIN;
 use crate::ids::{Epoch, TrialId};
-use crate::policy::quotas::{REDUCTION, Ranking, leader_quota};
+use crate::policy::quotas::{REDUCTION, Ranking, kendall_tau, leader_quota};
 use std::ops::Range;
 
 /// A rung is trusted from this Kendall rank correlation with the next one on.
@@ -189,18 +189,6 @@ fn is_reliable(costs: &[(f64, f64)]) -> bool {
     let leader_cost = leaders.map(|(early, _)| *early).fold(f64::NEG_INFINITY, f64::max);
     let leader_rank = costs.iter().filter(|(early, _)| *early <= leader_cost).count();
     leader_rank as f64 <= LEADER_SHARE * costs.len() as f64 || kendall_tau(costs) >= AGREEMENT_MIN
-}
-
-/// Kendall's tau-a: concordant minus discordant pairs, as a share of all pairs.
-fn kendall_tau(values: &[(f64, f64)]) -> f64 {
-    let sign = |a: f64, b: f64| i64::from(a > b) - i64::from(a < b);
-    let mut balance = 0;
-    for (index, a) in values.iter().enumerate() {
-        for b in &values[..index] {
-            balance += sign(a.0, b.0) * sign(a.1, b.1);
-        }
-    }
-    balance as f64 / (values.len() * (values.len() - 1) / 2) as f64
 }
 
 #[cfg(test)]

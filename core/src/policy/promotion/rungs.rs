@@ -2,7 +2,7 @@
 
 use super::Planner;
 use crate::ids::{Epoch, TrialId};
-use crate::policy::quotas::{END, Ranking, leader_quota, ranking, survivors_min};
+use crate::policy::quotas::{END, Ranking, is_reversed, leader_quota, ranking, survivors_min};
 use crate::policy::{Auto, Boundary};
 use crate::spec::Ranking as RankedBy;
 use crate::study::Study;
@@ -58,6 +58,8 @@ pub(super) struct Paused {
     pub(super) level: usize,
     /// From 0.
     pub(super) rank: usize,
+    /// Its place in the order of promotion, which decides if the budget cannot pay for all.
+    pub(super) turn: usize,
     quota: usize,
     pub(super) is_promoted: bool,
 }
@@ -166,6 +168,7 @@ impl Rungs {
                     );
             let places = quota as f64 * if is_full { OPEN_SHARE } else { 1.0 };
             let next = levels.get(level + 1).copied().unwrap_or(u32::MAX);
+            let worst_first = !planner.offer.has_trials_left && is_reversed(&rankings[level..]);
             for (rank, (trial, _)) in ranking.iter().enumerate() {
                 match seen(trial) {
                     Seen { state: State::Paused, epoch: own } if own == epoch => {
@@ -175,6 +178,7 @@ impl Rungs {
                             epoch,
                             level,
                             rank,
+                            turn: if worst_first { ranking.len() - 1 - rank } else { rank },
                             quota,
                             is_promoted,
                         });
