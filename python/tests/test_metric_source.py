@@ -53,6 +53,22 @@ class MetricSource(Project):
         self.assertIsNone(winner, said)
         return list(dict.fromkeys(re.findall(r"(?m)  (pattern = .*)$", said)))
 
+    def test_values_without_the_metric_of_a_limit_get_a_warning(self):
+        ways = {
+            "printed": ("print(*(f'{k}: {v}' for k, v in row.items()))", []),
+            "reported": ("wallaby.report(**row)", []),
+            "written": ("print(json.dumps(row), file=open(f'{wallaby.folder()}/log.jsonl', 'a'))", ["file = 'log.jsonl'"]),
+        }
+        for way, (give, keys) in ways.items():
+            for first, warns in [("", True), ("latency=10", False)]:
+                with self.subTest(way=way, warns=warns):
+                    rows = f"dict(epoch=1, f1=0.9, {first}), dict(epoch=2, f1=0.5), dict(epoch=2, latency=10)"
+                    self.write("train.py", f"import json, wallaby\nfor row in {rows}: {give}")
+                    self.command("limits = ['latency < 20']", *keys, epochs="'any'")
+                    said, winner = self.run_study()
+                    self.assertEqual(winner[1], 0.5 if warns else 0.9, said)
+                    self.assertEqual('some values of "f1" came without "latency"' in said, warns, said)
+
     def test_each_offered_pattern_ranks_by_its_row(self):
         for form, code in ROWS.items():
             with self.subTest(form):

@@ -16,6 +16,16 @@ pub struct Counters {
     pub may_be_folds: bool,
 }
 
+/// A warning if `values` are given up with some of the `required` metrics, but not all.
+pub fn unpaired(required: &[String], values: &Metrics) -> Option<String> {
+    let given = required.iter().find(|name| values.contains_key(*name))?;
+    let missing = required.iter().find(|name| !values.contains_key(*name))?;
+    Some(format!(
+        "some values of {given:?} came without {missing:?}, and do not count: an epoch needs all the metrics \
+         of the objectives and limits; give {missing:?} in every epoch"
+    ))
+}
+
 #[derive(Debug, Default)]
 pub struct Epochs {
     required: Vec<String>,
@@ -37,6 +47,8 @@ pub struct Epochs {
     pub count: u32,
     /// The first metric that came between two epochs, and may belong to either.
     pub dropped: Option<String>,
+    /// See [`unpaired`].
+    pub unpaired: Option<String>,
 }
 
 impl Epochs {
@@ -60,6 +72,12 @@ impl Epochs {
     pub fn add(&mut self, values: Metrics) {
         let is_placed =
             self.count == 0 || self.required.iter().any(|name| values.contains_key(name));
+        let is_replaced = |name: &String| {
+            self.current.get(name).zip(values.get(name)).is_some_and(|(old, new)| old != new)
+        };
+        if !self.is_single && self.unpaired.is_none() && self.required.iter().any(is_replaced) {
+            self.unpaired = unpaired(&self.required, &self.current);
+        }
         for (name, value) in values {
             let fits = self.current.len() < METRICS_MAX || self.required.contains(&name);
             if self.current.contains_key(&name)

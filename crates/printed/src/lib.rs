@@ -12,7 +12,7 @@ mod number;
 mod pattern;
 mod single_source;
 
-pub use epochs::{Counters, Epochs};
+pub use epochs::{Counters, Epochs, unpaired};
 pub use line::without_escapes;
 pub use pattern::Pattern;
 

@@ -243,7 +243,7 @@ impl MetricsFile {
         if file.inherited == Some(stamp) || file.stamp.replace(stamp) == Some(stamp) && !is_final {
             return Ok(Vec::new());
         }
-        let Rows { complete: rows, names, is_unordered, fold_column, .. } =
+        let Rows { complete: rows, names, is_unordered, fold_column, unpaired, .. } =
             match Rows::read(path, opened, &self.required, is_final) {
                 // It may be half written.
                 Err(_) if !is_final && Format::of(path) == Some(Format::Json) => {
@@ -252,6 +252,7 @@ impl MetricsFile {
                 read => read?,
             };
         self.names.extend(names);
+        warnings.extend(unpaired.filter(|_| !self.is_single));
         // A logger may add a column to all rows.
         let key = |row: &Metrics| {
             (

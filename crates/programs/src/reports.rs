@@ -424,6 +424,8 @@ impl Reports {
                  to an epoch; pass both to one `wallaby.report`"
             ));
         }
+        let unpaired = self.source().unpaired.clone();
+        self.warnings.extend(unpaired);
         let printed = self.printed.iter().flat_map(|reader| &reader.findings().warnings);
         self.warnings
             .iter()

@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use wallaby_core::curve::Position;
 use wallaby_core::unit::Metrics;
+use wallaby_printed::unpaired;
 
 /// The longest JSON document, and the longest line that may be unfinished.
 const DOCUMENT_BYTES_MAX: u64 = 64 << 20;
@@ -80,6 +81,8 @@ pub(super) struct Rows {
     pub(super) is_unordered: bool,
     /// A column such as `fold`, in which two rows without a rising step differ.
     pub(super) fold_column: Option<String>,
+    /// A warning of rows that have only some of the required metrics.
+    pub(super) unpaired: Option<String>,
     /// Each record has one value, as in TensorBoard's files.
     pub(super) merges_steps: bool,
     /// The last complete row is of the current step, and gets its other values too.
@@ -201,6 +204,8 @@ impl Rows {
         }
         self.is_merging = false;
         if position(&numbers) != position(&self.current) {
+            let earlier = self.unpaired.take();
+            self.unpaired = earlier.or_else(|| unpaired(&self.required, &self.current));
             self.current.clear();
         }
         self.current.extend(numbers);
