@@ -5,6 +5,7 @@ import importlib.util
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -104,6 +105,30 @@ class Studies(unittest.TestCase):
     def test_a_command_is_searched(self):
         found = wallaby.run("echo loss: {x}", space=SPACE, metric="loss", trials=3)
         self.assertEqual(found.best.value, found.best.config["x"])
+
+    def test_a_loop_names_a_result_that_comes_too_late(self):
+        with wallaby.Loop(SPACE, "error", "minimize", trials=1, settings={"budget.stall": "1s"}) as loop:
+            trial = loop.ask()
+            # The wire closes when the trial's process is ended.
+            self.assertEqual(trial._wire.recv(1), b"")
+            with self.assertRaisesRegex(RuntimeError, "1.5.* is not recorded"):
+                trial.tell(1.5)
+            again = loop.ask()
+            self.assertEqual(again.config, trial.config)
+            again.tell(1.5)
+
+    def test_an_open_trial_of_a_loop_shows_that_it_has_not_stalled(self):
+        code = "import wallaby.loop as it; it._SIGN_OF_LIFE = 0.01; it.pass_on({})"
+        with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX) as server:
+            server.bind(f"{folder}/loop")
+            server.listen()
+            environment = {**os.environ, "WALLABY_LOOP": f"{folder}/loop"}
+            with subprocess.Popen([sys.executable, "-c", code], env=environment, stdout=subprocess.PIPE) as trial:
+                with server.accept()[0] as wire:
+                    lines = [trial.stdout.readline() for _ in range(2)]
+                    wire.sendall(b'{"metrics": {"error": "1.0"}}\n')
+                    trial.communicate()
+        self.assertEqual((lines, trial.returncode), ([b"waiting for tell()\n"] * 2, 0))
 
     def test_a_loop_is_asked_and_told_and_goes_on(self):
         def loop(trials):

@@ -28,6 +28,9 @@ _LOOK = 0.5
 # Between two looks whether it has heard.
 _SOON = 0.01
 
+# A trial prints a line this often while it waits for its result, so that it does not count as stalled.
+_SIGN_OF_LIFE: float = 3600
+
 # The loops of this process, by where their runs are.
 _LOOPS: "weakref.WeakValueDictionary[str, Loop]" = weakref.WeakValueDictionary()
 
@@ -61,7 +64,6 @@ class Loop:
             "objective.direction": direction,
             "budget.trials": trials,
             "budget.epochs": 1,
-            # A trial may take as long as it likes.
             "budget.stall": "24h",
             "run.slots": slots,
             "search.concurrency": slots,
@@ -222,8 +224,15 @@ class Trial:
         if not self.is_open:
             raise RuntimeError("this trial is already closed")
         self.is_open = False
-        self._wire.sendall((json.dumps(answer) + "\n").encode())
-        self._wire.close()
+        try:
+            self._wire.sendall((json.dumps(answer) + "\n").encode())
+        except ConnectionError:
+            raise RuntimeError(
+                f"{self} was interrupted while it was open, so {answer} is not recorded; the loop hands the "
+                "trial out again unless it has failed or the study has stopped"
+            ) from None
+        finally:
+            self._wire.close()
 
     def __repr__(self) -> str:
         return f"Trial({self.config})"
@@ -235,6 +244,8 @@ def pass_on(config: dict[str, Any]) -> dict[str, float]:
         with socket.socket(socket.AF_UNIX) as wire:
             wire.connect(os.environ["WALLABY_LOOP"])
             wire.sendall((json.dumps(config) + "\n").encode())
+            while not select.select([wire], [], [], _SIGN_OF_LIFE)[0]:
+                print("waiting for tell()", flush=True)
             answer = wire.makefile().readline()
     except OSError:
         answer = ""
