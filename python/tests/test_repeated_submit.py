@@ -15,6 +15,17 @@ space = {{"shape": [{{"k": (1,)}}], "x": dict(low=0.0, high=1.0)}}
 show(wallaby.run(f, space=space, metric="loss", trials={trials}, cluster={cluster!r}, accept_changes={accept}))
 """
 
+# Ctrl-C, as soon as the study is submitted.
+INTERRUPT_WATCHING = """
+module = sys.modules["wallaby.study"]
+follow = module.follow
+def follow_until_watch(arguments, *rest):
+    if arguments[0] == "watch":
+        raise KeyboardInterrupt
+    return follow(arguments, *rest)
+module.follow = follow_until_watch
+"""
+
 
 class RepeatedSubmit(Scripts):
     def test_a_cluster_study_is_extended_and_revised(self) -> None:
@@ -36,3 +47,8 @@ class RepeatedSubmit(Scripts):
         shutil.rmtree(self.project / f"runs/{beside.path}.study")
         self.assertEqual(self.run_script(script(2, 3, accept=True))[:3], (first.path, 2, 3))
         self.assertEqual(self.run_script(script(2, 3)).path, first.path)
+
+        said = self.error_of(INTERRUPT_WATCHING + script(2, 4))
+        self.assertIn(f"continues in the cluster; repeat the call to follow it, or run `wallaby pause {first.path} ", said)
+        self.wallaby("wait", first.path)
+        self.assertEqual(len(self.json("trials", first.path)), 4)

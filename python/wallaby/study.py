@@ -90,7 +90,7 @@ def run(
         sampler: "auto" (default), "curve", "gp", "tpe", "cma-es", "nsga2", "random", "sobol" or "grid".
         policy: The pruner or scheduler: "none", "auto", "median", "halving", "hyperband", "asha", "pbt" or "pb2",
             or a dict with `name` and its options. Default: "auto" with `trainings`, otherwise "none".
-        slots: How many trials train concurrently. Default: one per core or GPU.
+        slots: How many trials train concurrently in a local run. Default: one per core or GPU.
         seed: The study's random seed.
         name: The prefix of the run's name. Default: derived from `model` or `data`.
         settings: Any other study-file keys, such as `{"data.partitions": 4}`.
@@ -190,7 +190,11 @@ def run(
     except KeyboardInterrupt:
         results = "" if launched else f", or see results with wallaby.Study({str(study.path)!r})"
         progress.release()
-        progress.end(f"paused; repeat the call to resume{results}{_outside_advice(start, study)}")
+        if cluster and not launched:
+            pause = shlex.join(["wallaby", "pause", progress.name, "--cluster", cluster])
+            progress.end(f"a submitted study continues in the cluster; repeat the call to follow it, or run `{pause}`")
+        else:
+            progress.end(f"paused; repeat the call to resume{results}{_outside_advice(start, study)}")
         raise
     except StudyFailed as error:
         start.abort()
