@@ -147,7 +147,7 @@ impl Command {
 /// Changes to a study file on the command line.
 #[derive(Debug, Clone, Args)]
 struct Overrides {
-    /// The number of concurrent training units; results do not depend on it
+    /// How many trials train at once in a local run; on a cluster, set search.concurrency
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1024))]
     slots: Option<u32>,
     /// The random seed of the study

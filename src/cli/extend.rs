@@ -6,7 +6,7 @@ use crate::api::requests::ExtendRequest;
 use clap::Args;
 use wallaby_train::Registry;
 
-/// Increase the budget of a running or finished study
+/// Change the budget of a running study, or increase that of a finished one
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Example:

@@ -418,6 +418,9 @@ pub(super) fn require_remaining_work(
                      add --accept-changes"
                 ));
             }
+            if spec.epochs().is_none() {
+                return reject(format!("has had its {trials} trials, expected more --trials"));
+            }
             reject(format!(
                 "has had its {trials} trials of {epochs} epochs, expected more of either"
             ))

@@ -16,7 +16,7 @@ pub const SECTIONS: Sections = &[
     (
         "study",
         &[
-            ("name", "The study's name; default: the name of its data"),
+            ("name", "The study's name; default: the name of its data, or else of the study file"),
             ("seed", "The random seed from which all others are derived"),
         ],
     ),
@@ -155,7 +155,10 @@ pub const SECTIONS: Sections = &[
             ("sampler", "The search algorithm that proposes configurations"),
             ("policy", "The early-stopping policy (pruner, scheduler); a table sets its options"),
             ("patience", "Stop a trial after this many epochs without improvement"),
-            ("concurrency", "Number of concurrent trials; default: up to twice the slots"),
+            (
+                "concurrency",
+                "The most trials that run at once, also on a cluster; default: up to twice the slots",
+            ),
             ("space", "The hyperparameter search space, or `dynamic` if model.function defines it"),
             ("constraints", "Constraints on hyperparameters that every configuration must satisfy"),
             (
@@ -163,7 +166,10 @@ pub const SECTIONS: Sections = &[
                 "For PBT and PB2 on your own code: the hyperparameters that may change during \
                  training; default: all real-valued ranges",
             ),
-            ("first", "Configurations to try first; omitted hyperparameters are sampled"),
+            (
+                "first",
+                "Configurations to try first, such as `[{ lr = 0.003 }]`. Omitted hyperparameters are sampled, and the trials can be pruned",
+            ),
             (
                 "known",
                 "Warm start from the results of earlier runs, such as `runs/digits-1`, or of \
@@ -211,7 +217,7 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "keep",
-                "How many top trials keep their best checkpoint; default: 3 for your own code, 4 N with `average = N`, else 1",
+                "How many top trials keep the checkpoint of their best epoch; default: 3 for your own code, 1 for built-in models, or four times `average` for an ensemble",
             ),
             (
                 "average",
@@ -222,14 +228,17 @@ pub const SECTIONS: Sections = &[
     (
         "budget",
         &[
-            ("trials", "Number of trials; without it, a grid search runs every point"),
+            (
+                "trials",
+                "Number of trials, including pruned and failed ones; without it, a grid search runs every point",
+            ),
             (
                 "trainings",
-                "The most training, in trials that are not pruned. What pruning saves goes to further trials; default: 20 under the edition, if `trials` is not set",
+                "The total training, as a number of full-length trials. A pruned trial uses only a part of one, so more trials run; default: 20 under the edition, if `trials` is not set",
             ),
             (
                 "repeats",
-                "How many of the trials repeat the top configurations on new seeds, to choose the \
+                "How many of the budget's trials repeat the top configurations on new seeds, to choose the \
                  winner by its mean and report an interval; default: none",
             ),
             (
@@ -250,11 +259,14 @@ pub const SECTIONS: Sections = &[
             ),
             ("compute", "The limit on compute time, summed over all units; default: no limit"),
             ("target", "Stop the study when a trial reaches this value of the metric"),
-            ("stall", "How long a unit may make no progress before it is aborted; at most a day"),
+            (
+                "stall",
+                "How long a trial may make no progress before it is killed and retried; at most a day. A hang that uses CPU, as on a GPU, may need `trial_timeout`",
+            ),
             ("trial_timeout", "A trial fails once it has trained for this long; default: no limit"),
             (
                 "grace_period",
-                "The time between SIGTERM and SIGKILL for a command or function; default: 10s",
+                "The time that a command or function has to save, between SIGTERM and SIGKILL; default: 10s",
             ),
         ],
     ),
@@ -263,7 +275,7 @@ pub const SECTIONS: Sections = &[
         &[
             (
                 "gpus",
-                "GPUs per trial of your own code; default: 1 if there are any, or an equal share of explicit slots",
+                "GPUs per trial of your own code; 0.25 runs four trials on each GPU; default: 1 if there are any, or an equal share for each slot if the number of slots is set",
             ),
             ("cpus", "CPU cores reserved per trial, and its number of threads"),
             ("memory", "Memory reserved per trial"),
@@ -290,7 +302,7 @@ pub const SECTIONS: Sections = &[
         &[
             (
                 "slots",
-                "Number of concurrent units; default: one per CPU core or GPU, and up to four per GPU for built-in networks",
+                "How many trials train at once in a local run; default: one per CPU core. On GPUs, it is as many as `resources.gpus` allows for your own code, and up to four per GPU for built-in networks",
             ),
             (
                 "device",
