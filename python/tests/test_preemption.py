@@ -22,6 +22,8 @@ def reach(point):
     if config["halt"] == f"{point} {step}" and not (notes / "halted").exists():
         (notes / "halted").touch()
         while not stopping or point == "writing":
+            if "waits" in style and (notes / "go").exists():
+                return
             time.sleep(0.01)
         # The shell around it has exited by then.
         time.sleep(0.6)
@@ -78,7 +80,8 @@ class Script(Project):
         model = "\n".join(f"{name} = {value!r}" for name, value in {**usual, **settings}.items())
         self.write("train.py", TRAIN)
         rest = f'[objective]\nmetric = "loss"\n[budget]\ntrials = 1\n{budget}'
-        self.write("study.toml", f'[model]\ncommand = "{python} train.py"\nresumes = {resumes}\n{model}\n{rest}')
+        head = f"[model]\nresumes = {resumes}" if resumes else "edition = 2027\n[model]"
+        self.write("study.toml", f'{head}\ncommand = "{python} train.py"\n{model}\n{rest}')
 
     def said(self, *arguments):
         done = self.call(*arguments or ("run", "study.toml", "--run", "run", "--plain"))
@@ -205,17 +208,45 @@ class Latest(Script):
         subprocess.run(command, check=True, **options)
         self.assertEqual((caller.returncode, self.starts()), (-signal.SIGTERM, [0, 27]))
 
-    def test_a_node_hands_the_save_over(self):
+    def submit_until_halt(self, **settings):
+        """Returns the node that runs the trial."""
         python = python_for_other_accounts() or sys.executable
-        self.study(halt="step 27", python=python, style="large")
+        self.study(python=python, **settings)
         self.start_cluster(3, lambda name: [], python=python)
         self.wallaby("submit", "study.toml")
         self.wait_for((self.notes / "halted").exists)
-        busy = self.wait_for(lambda: [it["name"] for it in self.json("nodes") if it["running"]])
-        self.nodes[busy[0]].terminate()
+        return self.wait_for(lambda: [it["name"] for it in self.json("nodes") if it["running"]])[0]
+
+    def check_cluster(self, starts):
         self.end_of("study")
         self.wallaby("fetch", "study", "run")
-        self.check([0, 27])
+        self.check(starts)
+
+    def test_a_node_hands_the_save_over(self):
+        busy = self.submit_until_halt(halt="step 27", style="large")
+        self.nodes[busy].terminate()
+        self.check_cluster([0, 27])
+
+    def test_a_node_hands_a_first_save_over_under_the_edition(self):
+        busy = self.submit_until_halt(resumes=None, halt="step 27", saves=99)
+        self.nodes[busy].terminate()
+        self.check_cluster([0, 27])
+
+    def drain_at_step_17(self, saves):
+        busy = self.submit_until_halt(resumes=None, halt="step 17", style="waits", saves=saves)
+        self.wallaby("drain", busy)
+        self.wait_for(lambda: any(it["state"] == "draining" for it in self.json("nodes")))
+        (self.notes / "go").touch()
+
+    def test_a_drain_waits_for_a_script_that_has_saved_nothing(self):
+        self.drain_at_step_17(saves=99)
+        self.check_cluster([0])
+
+    def test_a_drain_moves_a_script_that_has_saved(self):
+        self.drain_at_step_17(saves=5)
+        self.end_of("study")
+        first, second = self.starts()
+        self.assertTrue(first == 0 and second >= 20, second)
 
 
 class Reported(Script):

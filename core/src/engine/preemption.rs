@@ -9,7 +9,7 @@ use crate::trial::Trial;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Only a restart shows whether a program loads its saves. Until then, a trial risks at most this much training.
-const UNPROVEN_MILLIS_MAX: u64 = 600_000;
+pub(super) const UNPROVEN_MILLIS_MAX: u64 = 600_000;
 
 /// Restarts may take one part in this many of a study's slot time. The cost is an estimate, and the limit is 5 %.
 const COST_RATIO: u64 = 25;

@@ -3,6 +3,7 @@
 //! and another trial needs the slot.
 
 use super::costs::UnitKind;
+use super::preemption::UNPROVEN_MILLIS_MAX;
 use super::{Command, Engine, UnitAttempt};
 use crate::hop::Assignment;
 use crate::ids::{NodeId, SlotId, Timestamp, TrialId};
@@ -161,7 +162,17 @@ impl Engine {
     pub(super) fn must_leave(&self, trial: &Trial, slot: SlotId) -> bool {
         let drains =
             || self.view.node(slot.node).is_some_and(|node| node.standing == NodeStatus::Draining);
-        self.saves_on_stop(trial) && (self.control.is_pausing() || drains())
+        self.saves_on_stop(trial)
+            && (self.control.is_pausing() || drains() && !self.may_start_over(trial))
+    }
+
+    /// Whether a restart could cost a trial much of its training, because only the edition says that its
+    /// program resumes. A drain waits for such a trial. A node that gets SIGTERM stops it by itself.
+    fn may_start_over(&self, trial: &Trial) -> bool {
+        let stated = self.study.creation.stated.as_ref();
+        let is_assumed = stated.is_some_and(|keys| !keys.contains("model.resumes"));
+        let is_risky = || !trial.has_saved() || trial.compute_millis > UNPROVEN_MILLIS_MAX;
+        is_assumed && self.study.resumes.map_or_else(is_risky, |resumes| !resumes)
     }
 
     /// Before a pause: collects the last saves of the processes that make one, and evicts the others.
