@@ -12,7 +12,7 @@ use wallaby_programs::{own_name, stored_name};
 const OPTUNA_PREFIX: &str = "params_";
 
 /// Reads `search.known`: run folders, and tables whose columns are named after parameters (with or
-/// without `config.`) and the study's metrics, or as Optuna's `trials_dataframe` names them. Skips rows that are outside the search space or have
+/// without `config.`) and the study's metrics, or as Optuna's `trials_dataframe` names them. Skips rows that are excluded, lie outside the search space or have
 /// no result, and also returns their number. The results come in one list for each path.
 ///
 /// # Errors
@@ -41,6 +41,8 @@ struct ResultsTable<'a> {
     parameters: Vec<(usize, String, Option<&'a Domain>)>,
     /// The column of a trial's state, and the only state whose results count.
     completed: Option<(usize, &'static str)>,
+    /// The column that says whether the user has excluded a trial from a run's ranking.
+    excluded: Option<usize>,
     /// The column of each objective.
     objectives: Vec<usize>,
 }
@@ -98,7 +100,8 @@ impl<'a> ResultsTable<'a> {
                 .ok_or_else(|| invalid(format!("expected a column named {metric}")))
         };
         let objectives = spec.objectives().enumerate().map(objective).collect::<Result<_, _>>()?;
-        Ok(Self { path, reader, space, parameters, completed, objectives })
+        let excluded = column("rank").and(column("excluded"));
+        Ok(Self { path, reader, space, parameters, completed, excluded, objectives })
     }
 
     fn rows(mut self) -> Result<(Vec<Known>, usize), Error> {
@@ -111,7 +114,9 @@ impl<'a> ResultsTable<'a> {
             };
             let row = row.map_err(invalid)?;
             let cell = |index: usize| row.get(index).unwrap_or_default().trim();
-            if self.completed.is_some_and(|(index, state)| cell(index) != state) {
+            if self.completed.is_some_and(|(index, state)| cell(index) != state)
+                || self.excluded.is_some_and(|index| cell(index).eq_ignore_ascii_case("true"))
+            {
                 continue;
             }
             let value =
@@ -180,6 +185,14 @@ mod tests {
         let path = folder.path().join("known.csv");
         std::fs::write(&path, text).unwrap();
         Ok(read(&[path.to_string_lossy().into_owned()], &spec())?.0.concat())
+    }
+
+    #[test]
+    fn excluded_trials_are_skipped() {
+        let table =
+            "rank,excluded,loss,config.rate,config.kind\n1,false,0.5,0.1,adam\n,true,0.0,0.2,sgd\n";
+        let known = read_text(table).unwrap();
+        assert_eq!((known.len(), &known[0].values), (1, &vec![0.5]));
     }
 
     #[test]
