@@ -247,7 +247,7 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "epochs",
-                "Epochs per trial, unless it is stopped early; default: 10, or 1 for a command or function without `[data]`. These also take `\"any\"`, the default of the edition",
+                "Epochs per trial, unless it is stopped early; default: 10. A command or function without `[data]` may have `\"any\"`, which leaves the length to the code. That is its default under the edition, and 1 without it",
             ),
             (
                 "progress",
