@@ -9,7 +9,8 @@ use crate::hop::Assignment;
 use crate::ids::{NodeId, SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
 use crate::program::Resume;
-use crate::spec::PolicyKind;
+use crate::record::Creation;
+use crate::spec::{PolicyKind, Preemptible};
 use crate::study::Study;
 use crate::trial::Trial;
 use crate::unit::{UnitOutput, UnitStep};
@@ -169,8 +170,10 @@ impl Engine {
     /// Whether a restart could cost a trial much of its training, because only the edition says that its
     /// program resumes. A drain waits for such a trial. A node that gets SIGTERM stops it by itself.
     fn may_start_over(&self, trial: &Trial) -> bool {
-        let stated = self.study.creation.stated.as_ref();
-        let is_assumed = stated.is_some_and(|keys| !keys.contains("model.resumes"));
+        let Creation { spec, stated, .. } = &self.study.creation;
+        // The edition always sets this key: to true if `model.resumes` is the user's own word.
+        let is_assumed = stated.as_ref().is_some_and(|keys| keys.contains("run.preemptible"))
+            && spec.scheduling.as_ref().and_then(|it| it.preemptible) != Some(Preemptible::Stated);
         let is_risky = || !trial.has_saved() || trial.compute_millis > UNPROVEN_MILLIS_MAX;
         is_assumed && self.study.resumes.map_or_else(is_risky, |resumes| !resumes)
     }
