@@ -54,10 +54,11 @@ class MetricSource(Project):
         return list(dict.fromkeys(re.findall(r"(?m)  (pattern = .*)$", said)))
 
     def test_values_without_the_metric_of_a_limit_get_a_warning(self):
+        in_file = ["file = 'm.jsonl'"]
         ways = {
             "printed": ("print(*(f'{k}: {v}' for k, v in row.items()))", []),
             "reported": ("wallaby.report(**row)", []),
-            "written": ("print(json.dumps(row), file=open(f'{wallaby.folder()}/log.jsonl', 'a'))", ["file = 'log.jsonl'"]),
+            "written": ("print(json.dumps(row), file=open(wallaby.folder() / 'm.jsonl', 'a'))", in_file),
         }
         for way, (give, keys) in ways.items():
             for first, warns in [("", True), ("latency=10", False)]:

@@ -49,6 +49,6 @@ class RepeatedSubmit(Scripts):
         self.assertEqual(self.run_script(script(2, 3)).path, first.path)
 
         said = self.error_of(INTERRUPT_WATCHING + script(2, 4))
-        self.assertIn(f"continues in the cluster; repeat the call to follow it, or run `wallaby pause {first.path} ", said)
+        self.assertIn(f"keeps running; repeat the call to follow it, or run `wallaby pause {first.path} ", said)
         self.wallaby("wait", first.path)
         self.assertEqual(len(self.json("trials", first.path)), 4)

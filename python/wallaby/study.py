@@ -191,8 +191,8 @@ def run(
         results = "" if launched else f", or see results with wallaby.Study({str(study.path)!r})"
         progress.release()
         if cluster and not launched:
-            pause = shlex.join(["wallaby", "pause", progress.name, "--cluster", cluster])
-            progress.end(f"a submitted study continues in the cluster; repeat the call to follow it, or run `{pause}`")
+            pause = shlex.join(["wallaby", "pause", progress.name, "--cluster", str(cluster)])
+            progress.end(f"a submitted study keeps running; repeat the call to follow it, or run `{pause}`")
         else:
             progress.end(f"paused; repeat the call to resume{results}{_outside_advice(start, study)}")
         raise
