@@ -49,13 +49,13 @@ budget.epochs = 9
 ";
 
 /// Each loss depends on the saved state, so a checkpoint that one release restores wrongly changes the hashes.
-const RESUMING_SCRIPT: &str = "import os, pathlib, sys
-file = pathlib.Path(os.environ['WALLABY_FOLDER'], 'state')
+const RESUMING_SCRIPT: &str = "import sys, wallaby
+file = wallaby.folder() / 'state'
 done, loss = map(float, file.read_text().split()) if file.exists() else (0, 1)
 for epoch in range(int(done) + 1, 10):
     loss *= 0.5 + abs(float(sys.argv[1]) - 0.3) / 2
     file.write_text(f'{epoch} {loss}')
-    print(f'epoch {epoch} loss: {loss}', flush=True)
+    wallaby.report(loss=loss, epoch=epoch)
 ";
 
 const EDITION_STUDY: &str = "edition = 2027
