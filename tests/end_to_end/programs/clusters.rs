@@ -10,9 +10,17 @@ fn submit_and_wait(dev: &DevCluster<'_>, name: &str, extra: &[&str]) -> Finished
 }
 
 /// A busy machine may cause a notice of a slow unit.
+const SLOW_UNIT: &str = "check what else is running on";
+
 #[track_caller]
 fn assert_no_warning(stderr: &str) {
-    assert!(stderr.lines().all(|line| line.contains("check what else is running on")), "{stderr}");
+    assert_only(stderr, &[SLOW_UNIT]);
+}
+
+#[track_caller]
+fn assert_only(stderr: &str, notices: &[&str]) {
+    let is_expected = |line: &str| notices.iter().any(|notice| line.contains(notice));
+    assert!(stderr.lines().all(is_expected), "{stderr}");
 }
 
 #[test]
@@ -25,8 +33,11 @@ fn studies_share_the_gpus_of_three_nodes_repeat_nothing_and_leave_no_process() {
     let too_large = dev.wallaby(&["submit", "study.toml", "--set", "resources.gpus=3"]).finish();
     too_large.expect(3).expect_stderr("needs gpus = 3").expect_stderr("has gpus = 2");
     dev.run_ok(&["submit", "study.toml", "--name", "one", "--set", "resources.gpus=1"]);
-    assert_no_warning(&submit_and_wait(&dev, "two", &["--set", "resources.gpus=2"]).err);
-    assert_no_warning(&dev.wallaby(&["wait", "one"]).finish().expect(0).err);
+    // Each study may hold all GPUs for long enough that the other one says what it waits for.
+    let two = submit_and_wait(&dev, "two", &["--set", "resources.gpus=2"]);
+    assert_only(&two.err, &[SLOW_UNIT, "two waits: the resources that it needs are used by one "]);
+    let one = dev.wallaby(&["wait", "one"]).finish().expect(0);
+    assert_only(&one.err, &[SLOW_UNIT, "one waits: the resources that it needs are used by two "]);
     assert_eq!(sandbox.read("trained").lines().count(), 2 * 81);
     submit_and_wait(
         &dev,
