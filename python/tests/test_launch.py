@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import io
 import os
+import signal
 import sys
 import threading
 import unittest
@@ -133,6 +134,18 @@ class Launch(Project):
         self.assertIn("of 0\n", study.log(1))
         with self.assertRaisesRegex(wallaby.StudyFailed, "inside its `with` block"):
             study.retry()
+
+    def test_submit_waits_for_a_stalled_worker_and_names_the_lack_of_one(self):
+        self.write("study.toml", "model.command = 'echo loss: 1'\nobjective.metric = 'loss'\nbudget.trials = 1")
+        with Local(self.root, 1) as cluster:
+            submit = ("submit", "study.toml", "--cluster", cluster.path)
+            (worker,) = (node["pid"] for node in cluster._ask("nodes") if node["slots"])
+            os.kill(worker, signal.SIGSTOP)
+            self.wait_for(lambda: any(node["state"] == "left" for node in cluster._ask("nodes")))
+            self.assertIn("no live node has a slot", self.refusal(*submit))
+            threading.Timer(1, os.kill, (worker, signal.SIGCONT)).start()
+            self.wallaby(*submit)
+            self.wallaby("wait", "study", "--cluster", cluster.path)
 
     def test_a_study_outlives_all_its_nodes_and_keeps_its_finished_epochs(self):
         self.write("table.csv", "x,y\n" + "".join(f"{row},{row * 2.5}\n" for row in range(200)))

@@ -36,6 +36,9 @@ use wallaby_train::DeviceKind;
 /// How long to retry a cluster that may still be starting.
 const STARTUP_GRACE: Duration = Duration::from_secs(3);
 
+/// How long to wait for a node with slots if all have left. Gossip also lists a stalled node as gone.
+const RETURN_GRACE: Duration = Duration::from_secs(10);
+
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
@@ -339,9 +342,11 @@ fn check_program_nodes(
     let workers = nodes.iter().filter(|node| node.state != NodeState::Left && node.slots > 0);
     let (capable, others): (Vec<_>, Vec<_>) = workers.partition(|node| node.programs.is_some());
     let Some(first) = capable.first() else {
-        let why = "no node runs user code: set `node.python` on a node, or run this study locally with \
-                   `wallaby run`";
-        return Err(Error::Usage(why.to_owned()));
+        let why = match others.is_empty() {
+            true => "no live node has a slot: start one and submit again",
+            false => "no node runs user code: set `node.python` on a node",
+        };
+        return Err(Error::Usage(format!("{why}, or run this study locally with `wallaby run`")));
     };
     let capacities = capable.iter().filter_map(|node| {
         Some((
@@ -377,12 +382,18 @@ fn check_program_nodes(
     Ok(())
 }
 
-/// Lists the nodes, retrying briefly in case the cluster is still starting.
+fn have_all_workers_left(nodes: &[NodeInfo]) -> bool {
+    let mut workers = nodes.iter().filter(|node| node.slots > 0).peekable();
+    workers.peek().is_some() && workers.all(|node| node.state == NodeState::Left)
+}
+
+/// Lists the nodes, retrying briefly in case the cluster is still starting, or its workers return.
 async fn nodes_after_startup(client: &Client) -> Result<Vec<NodeInfo>, ClusterError> {
     let started_at = Instant::now();
     loop {
         match client.nodes().await {
             Err(error) if error.is_outage() && started_at.elapsed() < STARTUP_GRACE => {}
+            Ok(nodes) if have_all_workers_left(&nodes) && started_at.elapsed() < RETURN_GRACE => {}
             result => return result,
         }
         tokio::time::sleep(POLL_INTERVAL).await;
