@@ -106,8 +106,8 @@ class Engine(Project):
         path = self.root / "trained"
         return path.read_text().splitlines() if path.exists() else []
 
-    def assert_equals_a_local_run(self, run):
+    def assert_equals_a_local_run(self, run, *flags):
         self.environment["TRAINED"] = os.devnull
-        self.wallaby("run", run / "study.json", "--run", self.root / "local", "--quiet")
+        self.wallaby("run", run / "study.json", "--run", self.root / "local", "--quiet", *flags)
         self.assertEqual(self.wallaby("hashes", run), self.wallaby("hashes", self.root / "local"))
         subprocess.run(["rm", "-r", self.root / "local"], check=True)

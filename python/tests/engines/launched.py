@@ -108,15 +108,15 @@ class Launched:
         self.environment["PAUSE"] = "0"
         self.assert_equals_a_local_run(self.run_folder())
 
-    def run_cerebro_example(self, name, *arguments):
-        """Returns the best trial of a run with a kill, which has the hashes of a local run."""
+    def run_cerebro_example(self, name, *arguments, local=()):
+        """Returns the best trial of a run with a kill, which has the hashes of a run with the flags `local`."""
         path = self.write(f"{name}.py", (ROOT / f"examples/cerebro/{name}.py").read_text())
         script = self.start(self.python, "-u", path, *arguments, name="script", KERAS_BACKEND="tensorflow")
         self.wait_for_progress(script)
         self.kill_a_worker()
         self.assertEqual(script.wait(900), 0, self.log("script"))
         self.environment["KERAS_BACKEND"] = "tensorflow"
-        self.assert_equals_a_local_run(self.run_folder())
+        self.assert_equals_a_local_run(self.run_folder(), *local)
         print(self.wallaby("hashes", self.run_folder()), self.log("script")[-700:])
         return self.json("best", self.run_folder())
 

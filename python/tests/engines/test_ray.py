@@ -66,7 +66,9 @@ with wallaby.ray.cluster(nodes=4) as cluster:
         self.assertGreater(best["test"]["accuracy"], 0.85)
 
     def test_cerebros_criteo_example(self):
-        self.assertGreater(self.run_cerebro_example("criteo")["objective"], 0.8)
+        # By default a study has one visit for each node, which decides the order of its shards.
+        best = self.run_cerebro_example("criteo", local=["--set=data.visits=3"])
+        self.assertGreater(best["objective"], 0.8)
 
     def test_a_folder_in_a_jobs_working_directory_gives_a_warning(self):
         script = 'wallaby.ray.cluster(1, folder="runtime_resources/working_dir_files/_ray_pkg/runs")'
