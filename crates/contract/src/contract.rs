@@ -318,6 +318,7 @@ impl Contract {
         header.evaluations = self.evaluations(&header, readings.calls);
         if self.unit.is_clone {
             header.counters.clear();
+            header.ahead.clear();
         }
         header
     }

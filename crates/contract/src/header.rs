@@ -1,7 +1,7 @@
 //! What a program's checkpoint holds besides the contents of its files. Stored hashes cover its JSON,
 //! so the fields keep their names and their order.
 
-use crate::Layout;
+use crate::{Layout, Report};
 use serde::{Deserialize, Serialize};
 use wallaby_core::curve::Position;
 use wallaby_core::unit::Metrics;
@@ -43,6 +43,10 @@ pub struct Header {
     /// This is the last epoch, and the program has failed after it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_exit: bool,
+    /// In a trial of open length: the later reports that the program had made when these files were
+    /// captured. A process that resumes from the files would not make them again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ahead: Vec<Report>,
 }
 
 impl Header {

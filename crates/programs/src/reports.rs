@@ -372,6 +372,21 @@ impl Reports {
         new
     }
 
+    /// Copies of the first `count` queued reports, for a checkpoint. Rows of a file can be read again.
+    pub(crate) fn ahead(&mut self, count: usize) -> Vec<Report> {
+        let mut all: Vec<Report> = self.recovered.iter().take(count).cloned().collect();
+        let (kind, rest) = (self.kind(), count - all.len());
+        let epochs = self.source();
+        all.extend((0..rest).map_while(|at| queued_report(epochs, at, kind)));
+        all.retain(|report| report.source != Source::File);
+        for report in &mut all {
+            // JSON has no NaN, and restored files have new times.
+            report.metrics.retain(|_, value| value.is_finite());
+            report.time = None;
+        }
+        all
+    }
+
     /// The next report. A study of one epoch has only [`Reports::readings`].
     pub(crate) fn next(&mut self) -> Option<Report> {
         if let Some(report) = self.recovered.pop_front() {

@@ -71,6 +71,7 @@ impl Contract {
             awaits_exit: false,
             occasion: None,
             pending: Metrics::new(),
+            ahead: Vec::new(),
             ..before
         };
         header.evaluations = self.evaluations(&header, calls);

@@ -25,6 +25,9 @@ const MAY_BE_FOLDS: &str = "the program numbers its values only up to ten, and t
 const STARTS_OVER: &str = "the program's epoch or step starts over within a trial, as with folds, so its last \
     value ranks it; report or return the mean last";
 
+const RAN_AHEAD: &str = "the program had run ahead of its recorded epochs when it was stopped, and resumed \
+    after them, so its curve lacks some and its best value may be missed; `wallaby.report` waits for each epoch";
+
 /// The callbacks number a trial's trainings with this metric, from the second on.
 const TRAINING: &str = "training";
 
@@ -101,6 +104,9 @@ impl Contract {
                 Placement::Skipped
             });
         }
+        if previous.is_none() && self.origin.has_run_ahead && self.has_skipped(report.position) {
+            self.warn(RAN_AHEAD);
+        }
         // A logger may write a row twice.
         let is_echo = report.source == Source::File && previous == Some((report.position, value));
         if is_echo && report.position.is_known()
@@ -117,6 +123,17 @@ impl Contract {
         }
         self.open.may_be_fold = report.may_be_fold;
         Ok(self.gather(report, value))
+    }
+
+    /// Whether a report is at least two of the program's intervals beyond the last recorded one.
+    fn has_skipped(&self, position: Position) -> bool {
+        let skips = |counter: fn(Position) -> Option<f64>| {
+            let mut recorded = self.unit.before.trail.iter().rev().map(|it| counter(it.position));
+            let last = recorded.next()??;
+            let interval = recorded.next().flatten().map_or(last.max(1.0), |it| last - it);
+            Some(interval > 0.0 && counter(position)? - last >= 1.9 * interval)
+        };
+        skips(|it| it.step).or(skips(|it| it.epoch)).unwrap_or(false)
     }
 
     /// Whether the process that made this report would have taken it for a repeat, whatever its value.

@@ -23,6 +23,8 @@ pub(super) struct Origin {
     /// They are recorded for an epoch that the program had already left behind.
     is_late: bool,
     pub(super) may_be_ahead: bool,
+    /// The program that wrote them had made reports that were not recorded yet.
+    pub(super) has_run_ahead: bool,
     /// The process has given a result of its own.
     pub(super) has_reported: bool,
     /// The last report was an earlier process's, so its checkpoint has no new save.
@@ -47,6 +49,7 @@ impl Origin {
             has_saves: folder.has_saves(),
             is_leftover,
             is_late,
+            has_run_ahead: is_late || !before.ahead.is_empty(),
             may_be_torn: is_leftover || unit.is_own() && is_unvouched,
             may_be_ahead: is_leftover
                 || is_late

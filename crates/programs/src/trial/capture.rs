@@ -19,6 +19,9 @@ use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::workload::ProgramKind;
 
+/// How many unrecorded reports a checkpoint keeps. A restart that misses further ones gives a warning.
+const AHEAD_MAX: usize = 64;
+
 /// The files of a report that is being recorded.
 #[derive(Debug, Default)]
 pub(super) struct AtReport {
@@ -80,14 +83,22 @@ impl TrialProcess {
         // Until it is stored, the report counts as unrecorded.
         self.at_report = Some(AtReport::default());
         let is_printed = report.source != Source::Call && !report.is_recovered;
-        let (checkpoint, is_exact) = match is_printed {
+        let (mut checkpoint, is_exact) = match is_printed {
             true => self.capture_printed(job, storage)?,
             false => (self.capture_files(job)?, true),
         };
         // A save that follows a print may be the one for SIGTERM, or one that an error has cut off.
         let is_ending = self.grace.is_some() || self.process.status.is_some_and(|it| !it.success());
-        let is_doubtful =
-            !is_exact || is_printed && is_ending || report.is_recovered && self.reports.has_next();
+        let is_overtaken =
+            report.is_recovered && (self.reports.has_next() || report.time.is_none());
+        let is_doubtful = !is_exact || is_printed && is_ending || is_overtaken;
+        let terms = self.contract.terms();
+        if terms.resumes_latest()
+            && terms.is_open(self.contract.unit().epochs)
+            && (!is_exact || is_overtaken)
+        {
+            checkpoint.header.ahead = self.reports.ahead(AHEAD_MAX);
+        }
         let interval = match report.time.filter(|_| report.is_recovered) {
             Some(time) => Some([time - Duration::from_secs(1), time]),
             None => self.reports.last_interval(),
@@ -256,8 +267,9 @@ impl TrialProcess {
         let at_report = self.at_report.take_if(|_| files == Files::Captured || header.has_ended);
         header.is_inexact |= at_report.as_ref().is_some_and(|it| it.checkpoint.header.is_inexact);
         let (checkpoint, scored) = match (files, at_report) {
-            (Files::Captured, Some(AtReport { checkpoint, listing, scored })) => {
+            (Files::Captured, Some(AtReport { mut checkpoint, listing, scored })) => {
                 self.listing = listing;
+                header.ahead = std::mem::take(&mut checkpoint.header.ahead);
                 (checkpoint, scored)
             }
             (_, Some(at_report)) => {

@@ -19,7 +19,7 @@ use rustix::process::Signal;
 use std::path::PathBuf;
 use std::time::Instant;
 use wallaby_contract::folder::{Leftover, Listing, PrintHistory, SaveDetector};
-use wallaby_contract::{Contract, Start, StartFolder, Terms, Unit};
+use wallaby_contract::{Contract, Report, Start, StartFolder, Terms, Unit};
 use wallaby_core::compat::Rule;
 use wallaby_core::spec::EPOCHS;
 use wallaby_core::workload::ProgramKind;
@@ -145,8 +145,10 @@ impl TrialProcess {
         let resumed = Some(&unit.before).filter(|_| is_resumed);
         reports.prepare(resumed, MetricsFile::new(job, &workspace, &directory, resumed));
         if terms.resumes_latest() && terms.is_open(unit.epochs) {
-            reports
-                .recover(workspace.durable.iter().flat_map(|it| it.unrecorded(storage.newest())));
+            let ahead = unit.before.ahead.iter().filter(|_| !unit.is_clone);
+            let ahead = ahead.map(|it| Report { is_recovered: true, ..it.clone() });
+            let noted = workspace.durable.iter().flat_map(|it| it.unrecorded(storage.newest()));
+            reports.recover(ahead.chain(noted));
         }
         if let Some(folder) = &mut workspace.durable {
             let stored = Some(&listing).filter(|_| !start.has_unstored_save);
