@@ -159,7 +159,7 @@ pub(crate) fn trials(study: &Study, metrics: &[&str]) -> DataFrame {
         ["rank", "trial", "from", "end", "epochs", "objective", "best_epoch"]
             .map(str::to_owned)
             .into();
-    columns.extend(metrics.iter().cloned());
+    let metrics_at = columns.len();
     columns.extend(names.iter().map(|name| format!("config.{}", own_name(name))));
     let attribute_names: BTreeSet<&String> =
         study.trials.iter().flat_map(|trial| trial.attributes.keys()).collect();
@@ -181,6 +181,8 @@ pub(crate) fn trials(study: &Study, metrics: &[&str]) -> DataFrame {
     ];
     let shown = optional.iter().filter(|(_, is_shown)| *is_shown);
     columns.extend(shown.map(|(name, _)| (*name).to_owned()));
+    let named = metric_columns(&metrics, &columns);
+    columns.splice(metrics_at..metrics_at, named);
     let mut rows = Vec::new();
     for (index, trial) in study.ranking().into_iter().enumerate() {
         let mut row = cells(index + 1, trial, &metrics, [&names, &attribute_names]);
@@ -260,7 +262,8 @@ fn cells(
         trial.best.map(|best| Value::Float(best.value)),
         trial.best.and_then(|best| int_cell(best.epoch.0)),
     ];
-    cells.extend(metrics.iter().map(|name| best.and_then(|result| metric(result, name))));
+    let cell = |name: &String| metric(best?, name).or_else(|| echoed(trial, name));
+    cells.extend(metrics.iter().map(cell));
     cells.extend(names.iter().map(|name| trial.config.get(*name).cloned()));
     let trial_attributes: BTreeMap<&String, Json> = attributes(trial).collect();
     cells.extend(attribute_names.iter().map(|name| trial_attributes.get(name).map(value_of_json)));
@@ -322,6 +325,22 @@ pub(crate) fn is_key_metric(spec: &Spec, metric: &str) -> bool {
 
 fn with_train_loss(metrics: &[&str]) -> Vec<String> {
     metrics.iter().chain(&["train_loss"]).map(|name| (*name).to_owned()).collect()
+}
+
+/// A metric that has the name of one of the table's `own` columns gets a prefix.
+pub(crate) fn metric_columns(metrics: &[String], own: &[String]) -> Vec<String> {
+    let column = |name: &String| match own.contains(name) {
+        true => format!("metric.{name}"),
+        false => name.clone(),
+    };
+    metrics.iter().map(column).collect()
+}
+
+/// A hyperparameter that the program has only printed at its start holds for all its epochs.
+fn echoed(trial: &Trial, name: &str) -> FrameCell {
+    let value = trial.config.get(name)?.as_f64()?;
+    let mut reported = trial.results.iter().filter_map(|result| result.metrics.get(name));
+    (reported.next() == Some(&value) && reported.next().is_none()).then_some(Value::Float(value))
 }
 
 fn metric(result: &EpochResult, name: &str) -> FrameCell {

@@ -127,10 +127,13 @@ impl Service {
             Ok(ExportedTable { table, path, rows: frame.rows.len(), bytes: bytes.len() })
         };
         let study = &recorded.study;
-        let tables = [
-            ("trials", ranking::trials(study, metrics)),
-            ("epochs", ranking::epochs(study, metrics)),
-        ];
+        let mut epochs = ranking::epochs(study, metrics);
+        // No reader opens a Parquet file with two columns of one name, such as a reported `epoch`.
+        if extension == "parquet" {
+            let metrics = epochs.columns.split_off(2);
+            epochs.columns.extend(ranking::metric_columns(&metrics, &epochs.columns));
+        }
+        let tables = [("trials", ranking::trials(study, metrics)), ("epochs", epochs)];
         tables.into_iter().map(write).collect::<Result<_, _>>().map(Exported::Tables)
     }
 
