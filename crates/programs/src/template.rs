@@ -277,7 +277,9 @@ pub fn shown(
         .iter()
         .chain(&filled.variables)
         .map(|(name, value)| format!("export {name}={}; ", quoted(value)));
-    Some(ShownCommand { command: exports.chain([filled.command.clone()]).collect(), files })
+    let mkdir = folder.iter().map(|(_, path)| format!("mkdir -p {path}; "));
+    let command = mkdir.chain(exports).chain([filled.command.clone()]).collect();
+    Some(ShownCommand { command, files })
 }
 
 fn fill(command: &str, config: &Config, lists: &[&str], is_shown: bool) -> FilledCommand {
