@@ -1,6 +1,7 @@
 """Scripts with a command, a space and a metric: their curves, their folders and what ranks them."""
 
 import csv
+import json
 import signal
 import subprocess
 import sys
@@ -53,6 +54,27 @@ if not done.exists():
     os.kill(os.getpid(), 9)
 wallaby.report(val_loss=0.3, epoch=1, training=2)
 wallaby.report(val_loss=0.4, epoch=2, training=2)
+"""
+# It has saved three epochs by the time that it prints the first of them.
+AHEAD = """
+import json, os, pathlib, time
+
+file, x = pathlib.Path(os.environ["WALLABY_FOLDER"], "epoch"), json.loads(os.environ["WALLABY_CONFIG"])["x"]
+for first in range(int(file.read_text()) + 1 if file.exists() else 1, 10, 3):
+    file.with_suffix(".tmp").write_text(str(first + 2))
+    file.with_suffix(".tmp").replace(file)
+    os.write(1, "".join(f"epoch {it} val_loss {x + abs(it - 2)}\\n" for it in range(first, first + 3)).encode())
+    time.sleep(0.05)
+"""
+ECHO = """
+import argparse
+
+parser = argparse.ArgumentParser()
+parser.add_argument("--lr", type=float)
+parser.add_argument("--epochs", type=int, default=30)
+print(given := parser.parse_args())
+for epoch in (1, 2, 3):
+    print(f"epoch {epoch} val_loss {given.lr / epoch}")
 """
 EDITION = "edition = 2027\n"
 LOSSES = [0.9, 0.3, 0.5, 0.7]
@@ -132,6 +154,41 @@ class Edition(Script):
         self.interrupt(signal.SIGKILL)
         self.said()
         self.assertEqual((self.starts(), self.curve()), ([0, 3], [(1, 0.9), (2, 0.3), (4, 0.7)]))
+
+    def test_a_paused_program_that_had_run_ahead_loses_no_epoch(self):
+        rest = "[search]\nspace.x = { low = 0.0, high = 1.0 }\n[budget]\ntrainings = 5\n"
+        self.study(script=AHEAD, arguments="", rest=rest)
+        self.assertNotIn("had run ahead", self.said())
+        trials, rows = self.json("trials", "run"), list(csv.DictReader(self.text("run/curves.csv").splitlines()))
+        self.assertEqual({row["end"] for row in trials}, {"completed", "stopped"})
+        for trial in trials:
+            epochs = [int(row["epoch"]) for row in rows if int(row["trial"]) == trial["trial"]]
+            self.assertEqual(epochs, list(range(1, trial["epochs"] + 1)))
+            self.assertEqual(trial["objective"], trial["config.x"] + (trial["epochs"] == 1))
+
+    def test_printed_arguments_hide_no_column(self):
+        self.study(script=ECHO, arguments="--lr {lr}", rest="[search]\nspace.lr = [0.25, 0.5]\n")
+        self.write("study.toml", self.text("study.toml").replace("[search]", "[search]\npolicy = 'none'"))
+        self.said()
+        rows = self.json("trials", "run", "--where", "lr > 0")
+        self.assertEqual([(row["lr"], row["epochs"]) for row in rows], [(0.25, 3), (0.5, 3)])
+
+    def test_a_reported_epoch_leaves_the_parquet_tables_readable(self):
+        self.study(script="import wallaby\nwallaby.report(val_loss=1, epoch=0, epochs=7)", arguments="")
+        self.said()
+        self.wallaby("export", "run", "--format", "parquet")
+        # In another process, since Arrow's threads would keep later tests from forking.
+        read = "import sys, pandas; print(pandas.read_parquet(sys.argv[1])[sys.argv[2:]].values.tolist())"
+        for table, name, expected in (("trials", "epochs", [[1, 7]]), ("epochs", "epoch", [[1, 0]])):
+            path = self.project / f"run/export/{table}.parquet"
+            values = subprocess.check_output([sys.executable, "-c", read, path, name, f"metric.{name}"])
+            self.assertEqual(json.loads(values), expected)
+
+    def test_the_winners_command_creates_its_folder(self):
+        self.study(script="print('val_loss: 1')", arguments="&& touch $WALLABY_FOLDER/a")
+        self.said()
+        subprocess.run(self.json("best", "run")["command"], shell=True, cwd=self.project, check=True)
+        self.assertTrue((self.project / "output/a").exists())
 
     def test_a_program_that_starts_over_is_said_to(self):
         self.study(arguments="", halt="printed 3")
