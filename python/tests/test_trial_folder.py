@@ -66,6 +66,17 @@ for first in range(int(file.read_text()) + 1 if file.exists() else 1, 10, 3):
     os.write(1, "".join(f"epoch {it} val_loss {x + abs(it - 2)}\\n" for it in range(first, first + 3)).encode())
     time.sleep(0.05)
 """
+# It overwrites its save in place, and is mostly in the middle of that.
+OVERWRITING = """
+import json, os, pathlib, time
+
+file, x = pathlib.Path(os.environ["WALLABY_FOLDER"], "epoch"), json.loads(os.environ["WALLABY_CONFIG"])["x"]
+for epoch in range(int(file.read_text()) + 1 if file.exists() else 1, 10):
+    print(f"epoch {epoch} val_loss {x + abs(epoch - 2)}", flush=True)
+    with file.open("w") as save:
+        time.sleep(0.03 if epoch % 3 == 0 else 0)
+        save.write(str(epoch))
+"""
 ECHO = """
 import argparse
 
@@ -156,8 +167,14 @@ class Edition(Script):
         self.assertEqual((self.starts(), self.curve()), ([0, 3], [(1, 0.9), (2, 0.3), (4, 0.7)]))
 
     def test_a_paused_program_that_had_run_ahead_loses_no_epoch(self):
+        self.check_pruned_curves(AHEAD)
+
+    def test_a_program_that_has_run_ahead_finishes_its_save_before_a_pause(self):
+        self.check_pruned_curves(OVERWRITING)
+
+    def check_pruned_curves(self, script):
         rest = "[search]\nspace.x = { low = 0.0, high = 1.0 }\n[budget]\ntrainings = 5\n"
-        self.study(script=AHEAD, arguments="", rest=rest)
+        self.study(script=script, arguments="", rest=rest)
         self.assertNotIn("had run ahead", self.said())
         trials, rows = self.json("trials", "run"), list(csv.DictReader(self.text("run/curves.csv").splitlines()))
         self.assertEqual({row["end"] for row in trials}, {"completed", "stopped"})

@@ -105,7 +105,9 @@ impl Contract {
         match self.origin.is_leftover {
             _ if self.stored.is_own || self.origin.has_reported => None,
             true => Some(Discard::Unstored),
-            false => (!self.unit.is_fallback).then_some(Discard::Newest),
+            // A checkpoint with later reports has the same save as the one after it.
+            false => (!self.unit.is_fallback || !self.unit.before.ahead.is_empty())
+                .then_some(Discard::Newest),
         }
     }
 

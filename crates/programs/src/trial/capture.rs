@@ -22,6 +22,9 @@ use wallaby_core::workload::ProgramKind;
 /// How many unrecorded reports a checkpoint keeps. A restart that misses further ones gives a warning.
 const AHEAD_MAX: usize = 64;
 
+/// How long a program that has run ahead may take to close its save. The file may also be a log.
+const CLOSING_MAX: Duration = Duration::from_secs(1);
+
 /// The files of a report that is being recorded.
 #[derive(Debug, Default)]
 pub(super) struct AtReport {
@@ -92,11 +95,7 @@ impl TrialProcess {
         let is_overtaken =
             report.is_recovered && (self.reports.has_next() || report.time.is_none());
         let is_doubtful = !is_exact || is_printed && is_ending || is_overtaken;
-        let terms = self.contract.terms();
-        if terms.resumes_latest()
-            && terms.is_open(self.contract.unit().epochs)
-            && (!is_exact || is_overtaken)
-        {
+        if self.may_run_ahead() && (!is_exact || is_overtaken) {
             checkpoint.header.ahead = self.reports.ahead(AHEAD_MAX);
         }
         let interval = match report.time.filter(|_| report.is_recovered) {
@@ -107,6 +106,30 @@ impl TrialProcess {
         let scored = self.judge(job, &checkpoint, (number, interval), is_doubtful, is_printed);
         self.at_report = Some(AtReport { checkpoint, listing: self.listing.clone(), scored });
         Ok(is_exact)
+    }
+
+    /// Whether a restart gets the newest save, even if that is later than the last recorded report.
+    fn may_run_ahead(&self) -> bool {
+        let terms = self.contract.terms();
+        terms.resumes_latest() && terms.is_open(self.contract.unit().epochs)
+    }
+
+    /// A program that has run ahead may have been stopped in the middle of a later save. This lets it
+    /// run until it has no save open, and leaves it stopped.
+    fn finish_save(&mut self, job: &Job<'_>) -> Result<(), Error> {
+        let (began, is_ahead) = (Instant::now(), self.may_run_ahead() && self.reports.has_next());
+        while is_ahead && self.process.status.is_none() && !self.keeps_file_open {
+            let saves = self.prints.saves_in(list(&self.process.workspace.files()));
+            if !self.process.is_writing(&saves) {
+                break;
+            }
+            self.check_stop(job)?;
+            self.process.signal(Signal::CONT);
+            self.read_output(Duration::from_millis(1))?;
+            self.freeze()?;
+            self.keeps_file_open = began.elapsed() > CLOSING_MAX;
+        }
+        Ok(())
     }
 
     fn judge(
@@ -134,6 +157,7 @@ impl TrialProcess {
         storage: &dyn Storage,
     ) -> Result<(Checkpoint, bool), Error> {
         self.freeze()?;
+        self.finish_save(job)?;
         let mut checkpoint = self.capture_files(job)?;
         let open = if self.listing.has_saves() {
             self.process.open_files(false)
@@ -163,6 +187,7 @@ impl TrialProcess {
         self.process.workspace.detach(job.hosting, &mut checkpoint, |it| storage.has_part(it))?;
         self.await_saves(job, &mut wait)?;
         self.freeze()?;
+        self.finish_save(job)?;
         let after = self.prints.saves_in(list(&self.process.workspace.files()));
         if let Some(status) = self.process.status.filter(|it| !it.success()) {
             // It may have died in the middle of a save. After an error of its own, its value still counts.

@@ -145,7 +145,8 @@ impl TrialProcess {
         let resumed = Some(&unit.before).filter(|_| is_resumed);
         reports.prepare(resumed, MetricsFile::new(job, &workspace, &directory, resumed));
         if terms.resumes_latest() && terms.is_open(unit.epochs) {
-            let ahead = unit.before.ahead.iter().filter(|_| !unit.is_clone);
+            // After a fallback, they would only lead back to the files that the program has rejected.
+            let ahead = unit.before.ahead.iter().filter(|_| !unit.is_clone && !unit.is_fallback);
             let ahead = ahead.map(|it| Report { is_recovered: true, ..it.clone() });
             let noted = workspace.durable.iter().flat_map(|it| it.unrecorded(storage.newest()));
             reports.recover(ahead.chain(noted));
@@ -188,6 +189,7 @@ impl TrialProcess {
             watched: watched.flatten(),
             at_report: None,
             prints: PrintHistory::new(listing.clone()),
+            keeps_file_open: false,
             may_save: None,
             scoring: Default::default(),
             detector: process.awaits_descendants.then(|| SaveDetector::new(started, &listing)),
