@@ -4,7 +4,7 @@
 //! an order that follows from the shapes alone: no atomics, and no choice by timing.
 
 // A kernel's parameters are its buffers and scalars, and it has no iterators.
-#![allow(clippy::too_many_arguments, clippy::needless_range_loop)]
+#![allow(clippy::too_many_arguments, clippy::needless_range_loop, clippy::manual_is_multiple_of)]
 
 /// `launch!(kernel, grid, arguments…)`, where `grid` is a [`buffer::Grid`].
 macro_rules! launch {
