@@ -9,6 +9,8 @@ import sys
 from accounts import python_for_other_accounts
 from projects import Project
 
+from wallaby import Study
+from wallaby.optuna._convert import results_of_run
 from wallaby.process import program
 
 # It saves after or before each print, and waits once at the point `halt` for the test to end it.
@@ -189,6 +191,11 @@ class Edition(Script):
         self.said()
         rows = self.json("trials", "run", "--where", "lr > 0")
         self.assertEqual([(row["lr"], row["epochs"]) for row in rows], [(0.25, 3), (0.5, 3)])
+
+    def test_an_objective_with_a_columns_name_converts_to_optunas_value(self):
+        self.study(script="import wallaby\nwallaby.report(rank=7)", arguments="")
+        self.said("--set", "objective.metric=rank", "--set", "objective.direction=minimize")
+        self.assertEqual([it.value for it in results_of_run(Study(self.project / "run")).trials], [7])
 
     def test_a_reported_epoch_leaves_the_parquet_tables_readable(self):
         self.study(script="import wallaby\nwallaby.report(val_loss=1, epoch=0, epochs=7)", arguments="")

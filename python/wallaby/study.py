@@ -522,6 +522,7 @@ class Study:
         if hasattr(trials, "columns"):
             about = json.loads(self._ask("show", "--json"))
             wanted = ["trial", *(name for name, _ in about["objectives"]), *about["space"], "end", "epochs"]
+            wanted[1:1] = [f"metric.{name}" for name, _ in about["objectives"]]
             names = [f"config.{it}" if it in about["space"] and f"config.{it}" in trials else it for it in wanted]
             trials = trials[[name for name in dict.fromkeys(names) if name in trials]]
         display(trials)

@@ -55,7 +55,8 @@ def results_of_run(study: "wallaby.Study", by_step: bool = False) -> Results:
 def _trial_of(
     row: dict[str, Any], metrics: list[str], space: dict[str, BaseDistribution], is_winner: bool
 ) -> FrozenTrial:
-    values = [row.get(metric) for metric in metrics]
+    # A metric that is named like one of Wallaby's own columns has a prefix.
+    values = [row.get(f"metric.{metric}", row.get(metric)) for metric in metrics]
     if row["end"] == "unfinished":
         state = TrialState.RUNNING
     elif row["end"] == "failed" or row.get("excluded") or None in values:
