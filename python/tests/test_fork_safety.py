@@ -70,6 +70,16 @@ class ForkSafety(UserProject):
             with self.subTest(named):
                 self.assertRegex(self.script(state, WHY), f"WHY .*{named}")
 
+    def test_a_thread_that_is_about_to_exit_is_no_obstacle(self) -> None:
+        script = """
+        import threading, time
+        from wallaby._host import fork_safety
+
+        fork_safety._SETTLE_SECONDS = 600
+        threading.Thread(target=time.sleep, args=(0.3,)).start()
+        """
+        self.assertIn("WHY None", self.script(script, WHY))
+
     def test_a_script_that_has_used_openblas_and_openmp_forks_and_its_trials_may_use_threads(self) -> None:
         script = """
         import numpy, pandas, torch, wallaby

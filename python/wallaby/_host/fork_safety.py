@@ -79,6 +79,14 @@ def fork() -> int:
 
 
 def _python_thread() -> Optional[str]:
+    """A pool that has just been closed may not have waited for its threads, so they get some time to exit."""
+    deadline = time.monotonic() + _SETTLE_SECONDS
+    while (running := _running_python_thread()) and time.monotonic() < deadline:
+        time.sleep(0.01)
+    return running
+
+
+def _running_python_thread() -> Optional[str]:
     names = {thread.ident: thread.name for thread in threading.enumerate()}
     for ident, frame in sys._current_frames().items():
         if ident == threading.get_ident():
