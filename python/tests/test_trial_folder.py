@@ -57,23 +57,46 @@ if not done.exists():
 wallaby.report(val_loss=0.3, epoch=1, training=2)
 wallaby.report(val_loss=0.4, epoch=2, training=2)
 """
-# It has saved three epochs by the time that it prints the first of them.
-AHEAD = """
+PRINTING = """
 import json, os, pathlib, time
 
 file, x = pathlib.Path(os.environ["WALLABY_FOLDER"], "epoch"), json.loads(os.environ["WALLABY_CONFIG"])["x"]
-for first in range(int(file.read_text()) + 1 if file.exists() else 1, 10, 3):
-    file.with_suffix(".tmp").write_text(str(first + 2))
+start = int(file.read_text()) + 1 if file.exists() else 1
+
+def save(epoch):
+    file.with_suffix(".tmp").write_text(str(epoch))
     file.with_suffix(".tmp").replace(file)
-    os.write(1, "".join(f"epoch {it} val_loss {x + abs(it - 2)}\\n" for it in range(first, first + 3)).encode())
+
+def show(first, count, best=2):
+    lines = (f"epoch {it} val_loss {x + abs(it - best)}\\n" for it in range(first, first + count))
+    os.write(1, "".join(lines).encode())
+"""
+# It has saved a burst of epochs by the time that it prints the first of them.
+AHEAD = """
+for first in range(start, EPOCHS + 1, BURST):
+    save(first + BURST - 1)
+    show(first, BURST, BEST)
     time.sleep(0.05)
+"""
+# When it prints an epoch, it has saved the next one.
+SAVED_AHEAD = """
+for epoch in range(start, 10):
+    save(epoch + (epoch < 8))
+    show(epoch, 1)
+    time.sleep(0.05)
+"""
+# When it prints a burst, only one of the two files of its save is new.
+TORN = """
+assert start == 1 or file.with_name("optimizer").read_text() == file.read_text()
+for first in range(start, 10, 3):
+    save(first + 2)
+    show(first, 3)
+    time.sleep(0.2)
+    file.with_name("optimizer").write_text(str(first + 2))
 """
 # It overwrites its save in place, and is mostly in the middle of that.
 OVERWRITING = """
-import json, os, pathlib, time
-
-file, x = pathlib.Path(os.environ["WALLABY_FOLDER"], "epoch"), json.loads(os.environ["WALLABY_CONFIG"])["x"]
-for epoch in range(int(file.read_text()) + 1 if file.exists() else 1, 10):
+for epoch in range(start, 10):
     print(f"epoch {epoch} val_loss {x + abs(epoch - 2)}", flush=True)
     with file.open("w") as save:
         time.sleep(0.03 if epoch % 3 == 0 else 0)
@@ -85,7 +108,8 @@ import argparse
 parser = argparse.ArgumentParser()
 parser.add_argument("--lr", type=float)
 parser.add_argument("--epochs", type=int, default=30)
-print(given := parser.parse_args())
+given = parser.parse_args()
+print(f"Namespace(lr={given.lr:.2f}, epochs={given.epochs})")
 for epoch in (1, 2, 3):
     print(f"epoch {epoch} val_loss {given.lr / epoch}")
 """
@@ -169,24 +193,35 @@ class Edition(Script):
         self.assertEqual((self.starts(), self.curve()), ([0, 3], [(1, 0.9), (2, 0.3), (4, 0.7)]))
 
     def test_a_paused_program_that_had_run_ahead_loses_no_epoch(self):
-        self.check_pruned_curves(AHEAD)
+        self.assertNotIn("starts over", self.check_pruned_curves("EPOCHS, BURST, BEST = 9, 3, 2" + AHEAD))
+
+    def test_a_paused_program_that_had_run_far_ahead_loses_no_epoch(self):
+        self.check_pruned_curves("EPOCHS, BURST, BEST = 200, 100, 80" + AHEAD, best=80)
+
+    def test_a_paused_program_that_had_saved_an_unprinted_epoch_starts_over(self):
+        self.assertIn("seemed to skip an epoch", self.check_pruned_curves(SAVED_AHEAD))
+
+    def test_a_paused_program_that_fails_on_a_later_save_starts_over(self):
+        self.assertIn("failed on that save", self.check_pruned_curves(TORN))
 
     def test_a_program_that_has_run_ahead_finishes_its_save_before_a_pause(self):
         self.check_pruned_curves(OVERWRITING)
 
-    def check_pruned_curves(self, script):
+    def check_pruned_curves(self, script, best=2):
         rest = "[search]\nspace.x = { low = 0.0, high = 1.0 }\n[budget]\ntrainings = 5\n"
-        self.study(script=script, arguments="", rest=rest)
-        self.assertNotIn("had run ahead", self.said())
+        self.study(script=PRINTING + script, arguments="", rest=rest)
+        said = self.said()
+        self.assertNotIn("its curve lacks some", said)
         trials, rows = self.json("trials", "run"), list(csv.DictReader(self.text("run/curves.csv").splitlines()))
         self.assertEqual({row["end"] for row in trials}, {"completed", "stopped"})
         for trial in trials:
             epochs = [int(row["epoch"]) for row in rows if int(row["trial"]) == trial["trial"]]
             self.assertEqual(epochs, list(range(1, trial["epochs"] + 1)))
-            self.assertEqual(trial["objective"], trial["config.x"] + (trial["epochs"] == 1))
+            self.assertEqual(trial["objective"], trial["config.x"] + max(best - trial["epochs"], 0))
+        return said
 
     def test_printed_arguments_hide_no_column(self):
-        self.study(script=ECHO, arguments="--lr {lr}", rest="[search]\nspace.lr = [0.25, 0.5]\n")
+        self.study(script=ECHO, arguments="--lr {lr}", rest="[search]\nspace.lr = [0.251, 0.5]\n")
         self.write("study.toml", self.text("study.toml").replace("[search]", "[search]\npolicy = 'none'"))
         self.said()
         rows = self.json("trials", "run", "--where", "lr > 0")

@@ -336,11 +336,13 @@ pub(crate) fn metric_columns(metrics: &[String], own: &[String]) -> Vec<String> 
     metrics.iter().map(column).collect()
 }
 
-/// A hyperparameter that the program has only printed at its start holds for all its epochs.
+/// A hyperparameter that the program has only printed at each start, perhaps rounded, holds for all
+/// its epochs.
 fn echoed(trial: &Trial, name: &str) -> FrameCell {
-    let value = trial.config.get(name)?.as_f64()?;
+    trial.config.get(name)?;
     let mut reported = trial.results.iter().filter_map(|result| result.metrics.get(name));
-    (reported.next() == Some(&value) && reported.next().is_none()).then_some(Value::Float(value))
+    let value = *reported.next()?;
+    reported.all(|it| *it == value).then_some(Value::Float(value))
 }
 
 fn metric(result: &EpochResult, name: &str) -> FrameCell {

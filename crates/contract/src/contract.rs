@@ -51,6 +51,8 @@ enum Placement {
     /// A point of the curve.
     Between(Report),
     Epoch(Report),
+    /// The program has resumed after reports that it never made.
+    AfterGap,
 }
 
 /// The checkpoint that a process has stored last, or has started from.
@@ -183,6 +185,11 @@ impl Contract {
         self.terms.is_open(self.unit.epochs)
     }
 
+    /// See [`Terms::may_run_ahead`].
+    pub fn may_run_ahead(&self) -> bool {
+        self.terms.may_run_ahead(self.unit.epochs)
+    }
+
     fn add_point(&mut self, report: &Report) {
         if self.follows(Rule::TrialContract) {
             self.points.add(&self.terms, report);
@@ -209,6 +216,7 @@ impl Contract {
         };
         Ok(match placement {
             Placement::Skipped => Action::Continue,
+            Placement::AfterGap => self.start_over(origin::SAVED_UNREPORTED),
             Placement::LastAgain(source) => {
                 let occasion =
                     if source == Source::Call { Occasion::Report } else { Occasion::Change };
@@ -270,8 +278,7 @@ impl Contract {
         };
         outcome.header.is_inexact = !is_exact;
         // Such a trial resumes from its newest save anyway, and files that are handed out get a note.
-        let is_harmless = self.is_open() && self.terms.resumes_latest();
-        if !is_exact && !is_harmless {
+        if !is_exact && !self.may_run_ahead() {
             self.warn(
                 "the program was past an epoch when its metric was read, so the kept files may be \
                  incomplete or from a later one; `wallaby.report` waits until they are captured",
@@ -318,8 +325,8 @@ impl Contract {
         header.evaluations = self.evaluations(&header, readings.calls);
         if self.unit.is_clone {
             header.counters.clear();
-            header.ahead.clear();
         }
+        header.ahead.take_if(|it| it.is_empty() || self.unit.is_clone);
         header
     }
 

@@ -55,6 +55,9 @@ pub struct Report {
     /// An earlier process has made it, and it may not have been recorded.
     #[serde(skip)]
     pub is_recovered: bool,
+    /// It was recovered from [`Header::ahead`], so it has not been recorded.
+    #[serde(skip)]
+    pub is_carried: bool,
 }
 
 impl Report {
@@ -148,4 +151,6 @@ pub enum Files {
     Captured,
     /// Those in the folder, now that the program is gone.
     Left,
+    /// None. The process is ended, and the next one starts over.
+    None,
 }

@@ -43,16 +43,22 @@ pub struct Header {
     /// This is the last epoch, and the program has failed after it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_exit: bool,
-    /// In a trial of open length: the later reports that the program had made when these files were
-    /// captured. A process that resumes from the files would not make them again.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub ahead: Vec<Report>,
+    /// Set in a trial of open length if the program had run ahead when these files were captured. It has
+    /// the reports that are still unrecorded, since a process that resumes would not make them again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ahead: Option<Vec<Report>>,
 }
 
 impl Header {
     /// Whether the program had reported or saved anything.
     pub fn has_progress(&self) -> bool {
         self.reports > 0 || self.occasion.is_some()
+    }
+
+    /// The reports of [`Self::ahead`], as a new process gets them.
+    pub fn carried(&self) -> impl Iterator<Item = Report> {
+        let carry = |it: &Report| Report { is_recovered: true, is_carried: true, ..it.clone() };
+        self.ahead.iter().flatten().map(carry)
     }
 
     /// Whether it has reports whose numbers may not show where a restarted program resumes.

@@ -5,6 +5,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod backlog;
 mod contract;
 mod event;
 pub mod folder;
@@ -15,6 +16,7 @@ mod simulation;
 mod start;
 mod terms;
 
+pub use backlog::DENSE_EPOCHS;
 pub use contract::Contract;
 pub use event::{Action, Ending, Event, Fault, Files, Outcome, Readings, Report, Source, Torn};
 pub use header::{Header, Occasion};

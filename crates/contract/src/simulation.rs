@@ -148,3 +148,17 @@ fn only_a_change_of_the_metric_training_starts_another_training() {
         assert_eq!(outputs, [None, ranks_last]);
     }
 }
+
+#[test]
+fn a_long_backlog_keeps_its_best_and_its_last_report() {
+    let report = |at: i32| Report {
+        metrics: [("loss".to_owned(), f64::from((at - 1500).abs()))].into(),
+        ..Report::default()
+    };
+    let (terms, mut reports) =
+        (terms(Resume::Latest, false), Vec::from_iter((0..3000).map(report)));
+    let kept = terms.worth_keeping(reports.iter().map(|it| &it.metrics));
+    assert_eq!(kept, Vec::from_iter((0..1000).chain([1500, 2999])));
+    terms.shorten(&mut reports, 2);
+    assert_eq!(reports, [1500, 2998, 2999].map(report));
+}

@@ -47,6 +47,11 @@ impl Terms {
             && !self.is_dynamic
     }
 
+    /// Whether a restart gets the newest save, even if that is later than the last recorded report.
+    pub fn may_run_ahead(&self, epochs: u32) -> bool {
+        self.resumes_latest() && self.is_open(epochs)
+    }
+
     /// Whether such a trial is one epoch, which ends when its program exits.
     pub fn is_single(&self, epochs: u32) -> bool {
         epochs <= 1 && self.progress.is_none()

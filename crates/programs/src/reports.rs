@@ -9,7 +9,7 @@ use crate::{Error, Job};
 use returned::ReportedValues;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::SystemTime;
-use wallaby_contract::{Header, Occasion, Readings, Report, Source};
+use wallaby_contract::{Header, Occasion, Readings, Report, Source, Terms};
 use wallaby_core::compat::Rule;
 use wallaby_core::curve::Position;
 use wallaby_core::spec::EPOCHS;
@@ -372,12 +372,17 @@ impl Reports {
         new
     }
 
-    /// Copies of the first `count` queued reports, for a checkpoint. Rows of a file can be read again.
-    pub(crate) fn ahead(&mut self, count: usize) -> Vec<Report> {
-        let mut all: Vec<Report> = self.recovered.iter().take(count).cloned().collect();
-        let (kind, rest) = (self.kind(), count - all.len());
+    /// Copies of the queued reports, for a checkpoint. Rows of a file can be read again.
+    pub(crate) fn ahead(&mut self, terms: &Terms) -> Vec<Report> {
+        let (kind, recovered) = (self.kind(), std::mem::take(&mut self.recovered));
         let epochs = self.source();
-        all.extend((0..rest).map_while(|at| queued_report(epochs, at, kind)));
+        let kept = terms.worth_keeping(recovered.iter().map(|it| &it.metrics).chain(&epochs.ready));
+        let copy = |at: usize| match at.checked_sub(recovered.len()) {
+            Some(at) => queued_report(epochs, at, kind),
+            None => recovered.get(at).cloned(),
+        };
+        let mut all: Vec<Report> = kept.into_iter().filter_map(copy).collect();
+        self.recovered = recovered;
         all.retain(|report| report.source != Source::File);
         for report in &mut all {
             // JSON has no NaN, and restored files have new times.

@@ -103,7 +103,7 @@ impl Contract {
         let is_numbered = report.whole_number().zip(self.unit.before.first_number).is_some();
         let has_skipped = match reports {
             0 => report.whole_number() >= Some(2),
-            _ => self.intervals_since(report).is_some_and(|it| it >= 1.9),
+            _ => self.intervals_since(report).is_some_and(|it| it >= super::origin::GAP_INTERVALS),
         };
         if has_skipped && self.origin.may_be_ahead {
             // The gap may be the program's own schedule, and then it comes again.

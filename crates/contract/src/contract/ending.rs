@@ -1,5 +1,6 @@
 //! The end of a process: after its last epoch, by its own exit, by a failure, or on request.
 
+use super::origin::FAILED_ON_LATER_SAVE;
 use super::{Contract, State};
 use crate::folder::Listing;
 use crate::start::{LATER_SAVE, TORN_SAVE};
@@ -71,7 +72,7 @@ impl Contract {
             awaits_exit: false,
             occasion: None,
             pending: Metrics::new(),
-            ahead: Vec::new(),
+            ahead: None,
             ..before
         };
         header.evaluations = self.evaluations(&header, calls);
@@ -140,6 +141,9 @@ impl Contract {
             Fault::Failed(reason) if self.was_held => Fault::Interrupted(format!(
                 "it did not survive its wait for the policy, as ranks that time out do not: {reason}"
             )),
+            Fault::Failed(reason) if self.may_start_over() => {
+                return Ok(self.start_over(&format!("{FAILED_ON_LATER_SAVE}: {reason}")));
+            }
             Fault::Failed(reason) => self.blame_save(reason),
             fault => fault,
         };

@@ -1,9 +1,10 @@
 //! A trial of open length: each new report is an epoch, and the program's own counters say which
-//! reports are new. No save is ever given up for the sake of the numbering.
+//! reports are new. No save that a crash has left is given up for the sake of the numbering.
 
+use super::origin::GAP_INTERVALS;
 use super::{Contract, Placement};
 use crate::header::Recorded;
-use crate::{Fault, Header, Report, Source};
+use crate::{DENSE_EPOCHS, Fault, Header, Report, Source};
 use std::cmp::Ordering;
 use wallaby_core::compat::Rule;
 use wallaby_core::curve::Position;
@@ -12,10 +13,8 @@ use wallaby_core::curve::Position;
 const TRAIL_FIRST: usize = 32;
 const TRAIL_LATEST: usize = 96;
 
-/// Up to this many epochs, each report is one. Then an epoch has the best of two reports, and that
-/// number doubles with every [`EPOCHS_PER_DOUBLING`]. A program that prints each step is thereby
-/// not slowed down for long.
-const DENSE_EPOCHS: u32 = 1000;
+/// After [`DENSE_EPOCHS`], an epoch has the best of two reports, and that number doubles with every so
+/// many epochs. A program that prints each step is thereby not slowed down for long.
 const EPOCHS_PER_DOUBLING: u32 = 200;
 
 const UNNUMBERED: &str = "the program gives several values without a rising epoch or step, which may be folds or \
@@ -88,7 +87,10 @@ impl Contract {
             self.open.catching_up.take_if(|_| !is_recorded);
         }
         if report.is_recovered {
-            if is_recorded || self.was_skipped(&report) && !is_later_training {
+            if let Some(last) = self.unit.before.trail.last().filter(|_| report.is_carried) {
+                self.check_order(&report, last.position);
+                self.open.may_be_fold = report.may_be_fold;
+            } else if is_recorded || self.was_skipped(&report) && !is_later_training {
                 return Ok(Placement::Skipped);
             }
             self.open.catching_up = Some(CatchUp::default());
@@ -104,8 +106,13 @@ impl Contract {
                 Placement::Skipped
             });
         }
-        if previous.is_none() && self.origin.has_run_ahead && self.has_skipped(report.position) {
-            self.warn(RAN_AHEAD);
+        if let Some(intervals) = self.gap_before(report.position).filter(|_| previous.is_none()) {
+            if self.may_be_gap_of_pause(intervals) {
+                return Ok(Placement::AfterGap);
+            }
+            if self.origin.has_run_ahead {
+                self.warn(RAN_AHEAD);
+            }
         }
         // A logger may write a row twice.
         let is_echo = report.source == Source::File && previous == Some((report.position, value));
@@ -125,15 +132,15 @@ impl Contract {
         Ok(self.gather(report, value))
     }
 
-    /// Whether a report is at least two of the program's intervals beyond the last recorded one.
-    fn has_skipped(&self, position: Position) -> bool {
-        let skips = |counter: fn(Position) -> Option<f64>| {
+    /// How many of the program's intervals a report is beyond the last recorded one, if that is a gap.
+    fn gap_before(&self, position: Position) -> Option<f64> {
+        let intervals = |counter: fn(Position) -> Option<f64>| {
             let mut recorded = self.unit.before.trail.iter().rev().map(|it| counter(it.position));
             let last = recorded.next()??;
             let interval = recorded.next().flatten().map_or(last.max(1.0), |it| last - it);
-            Some(interval > 0.0 && counter(position)? - last >= 1.9 * interval)
+            Some(if interval > 0.0 { (counter(position)? - last) / interval } else { 0.0 })
         };
-        skips(|it| it.step).or(skips(|it| it.epoch)).unwrap_or(false)
+        intervals(|it| it.step).or(intervals(|it| it.epoch)).filter(|it| *it >= GAP_INTERVALS)
     }
 
     /// Whether the process that made this report would have taken it for a repeat, whatever its value.
@@ -192,7 +199,7 @@ impl Contract {
             });
         } else if !is_same && !is_numbered && repeats == 0 && self.unit.is_own() {
             self.warn("the program's reports have no `step` or `epoch`, so one that it repeats after a restart \
-                counts again; report either");
+                counts again, and one that it skips goes unnoticed; report either");
         }
         let is_repeat = is_same || is_behind && !self.terms.never_prunes;
         if is_repeat {
@@ -233,8 +240,8 @@ impl Contract {
             !self.open.is_no_curve && self.terms.direction.better(objective, value)
         };
         let earlier = self.open.tail.take().filter(is_better);
-        let doublings =
-            self.epoch.checked_sub(DENSE_EPOCHS).map_or(0, |it| it / EPOCHS_PER_DOUBLING + 1);
+        let beyond = self.epoch.checked_sub(DENSE_EPOCHS as u32);
+        let doublings = beyond.map_or(0, |it| it / EPOCHS_PER_DOUBLING + 1);
         if self.open.gathered < 1 << doublings.min(31) {
             self.open.tail = earlier.or(Some(report));
             return Placement::Skipped;

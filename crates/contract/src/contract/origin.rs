@@ -3,11 +3,19 @@
 
 use super::Contract;
 use crate::folder::Listing;
-use crate::{Fault, Occasion, Start, Terms, Unit};
+use crate::{Action, Fault, Files, Occasion, Outcome, Readings, Start, Terms, Unit};
 use wallaby_core::compat::Rule;
 use wallaby_core::unit::Discard;
 
+/// A first report this many of the program's intervals beyond the last recorded one has skipped another.
+pub(super) const GAP_INTERVALS: f64 = 1.9;
+
 const MISSED: &str = "the program was interrupted after a save whose report was not recorded yet, and continues from an earlier save";
+
+pub(super) const FAILED_ON_LATER_SAVE: &str = "the program had run ahead of its recorded epochs when it was stopped, \
+    and failed on that save, which may be torn, so it starts over";
+pub(super) const SAVED_UNREPORTED: &str = "after a restart the program seemed to skip an epoch, which it may have \
+    saved and not printed yet, so it starts over; `wallaby.report` waits for each epoch";
 
 #[derive(Debug, Default)]
 pub(super) struct Origin {
@@ -23,8 +31,14 @@ pub(super) struct Origin {
     /// They are recorded for an epoch that the program had already left behind.
     is_late: bool,
     pub(super) may_be_ahead: bool,
-    /// The program that wrote them had made reports that were not recorded yet.
+    /// The program that wrote them may have made reports that were not recorded yet.
     pub(super) has_run_ahead: bool,
+    /// They were captured at an arbitrary moment, since the program had run ahead.
+    is_overtaken: bool,
+    /// They were captured at a report that the program has not waited for.
+    is_at_print: bool,
+    /// Such files have been given up, so the folder is empty.
+    is_emptied: bool,
     /// The process has given a result of its own.
     pub(super) has_reported: bool,
     /// The last report was an earlier process's, so its checkpoint has no new save.
@@ -44,12 +58,20 @@ impl Origin {
         let is_unvouched =
             before.occasion.map_or(before.is_unannounced, |it| it == Occasion::Change) || is_ahead;
         let is_late = unit.is_own() && !is_leftover && is_ahead;
+        let is_overtaken = before.ahead.is_some() && !unit.is_clone && !is_leftover;
         Self {
             is_restored: start.is_restored,
             has_saves: folder.has_saves(),
             is_leftover,
             is_late,
-            has_run_ahead: is_late || !before.ahead.is_empty(),
+            has_run_ahead: is_late || before.ahead.is_some(),
+            is_overtaken: is_overtaken && folder.has_saves(),
+            is_at_print: is_unvouched
+                && before.occasion.is_none()
+                && unit.is_own()
+                && !is_leftover
+                && folder.has_saves(),
+            is_emptied: is_overtaken && !folder.has_saves(),
             may_be_torn: is_leftover || unit.is_own() && is_unvouched,
             may_be_ahead: is_leftover
                 || is_late
@@ -84,7 +106,9 @@ impl Contract {
 
     /// Says whether a restarted program has resumed, once it is beyond what was recorded.
     pub(super) fn observe_restart(&mut self) {
-        let is_known = self.origin.has_reported && self.follows(Rule::TrialContract);
+        let is_known = self.origin.has_reported
+            && !self.origin.is_emptied
+            && self.follows(Rule::TrialContract);
         let Some(recorded) = self.origin.unobserved.take_if(|_| is_known) else { return };
         let has_started_over = self.origin.has_started_over || self.origin.repeated >= recorded;
         self.output.has_resumed = Some(!has_started_over);
@@ -105,10 +129,34 @@ impl Contract {
         match self.origin.is_leftover {
             _ if self.stored.is_own || self.origin.has_reported => None,
             true => Some(Discard::Unstored),
-            // A checkpoint with later reports has the same save as the one after it.
-            false => (!self.unit.is_fallback || !self.unit.before.ahead.is_empty())
-                .then_some(Discard::Newest),
+            false => (!self.unit.is_fallback).then_some(Discard::Newest),
         }
+    }
+
+    /// Whether a failure may be due to files that were captured at an arbitrary moment.
+    pub(super) fn may_start_over(&self) -> bool {
+        let is_first = !self.stored.is_own && !self.origin.has_reported;
+        self.origin.is_overtaken && self.terms.takes_snapshots() && is_first
+    }
+
+    /// Whether a policy may have paused the program between a save and its print. Unless the program had
+    /// run ahead, that leaves out one report, so a longer gap is its own schedule.
+    pub(super) fn may_be_gap_of_pause(&self, intervals: f64) -> bool {
+        let is_one = self.origin.is_at_print && intervals.round() == 2.0;
+        (self.origin.is_overtaken || is_one)
+            && !self.terms.never_prunes
+            && self.terms.takes_snapshots()
+    }
+
+    /// Gives up the files and keeps the recorded epochs, which the next process repeats. A rollback would
+    /// find the same files in earlier checkpoints, and would lead to the same pause again.
+    pub(super) fn start_over(&mut self, warning: &str) -> Action {
+        self.warn(warning);
+        let mut header = self.snapshot_header(Occasion::Change, &Readings::default());
+        header.ahead = Some(Vec::new());
+        let outcome =
+            Outcome { header, files: Files::None, output: self.take_output(), fault: None };
+        Action::Store(outcome.into())
     }
 
     /// The fault of a program that has failed, perhaps while it loaded its save.

@@ -2,13 +2,13 @@
 //! descends from. If the notes are lost, the trial continues from the store.
 
 use super::{Listing, UnfinishedSave};
-use crate::{Header, Report};
+use crate::{DENSE_EPOCHS, Header, Report, Terms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use wallaby_core::ids::Digest;
 
-/// Bounds the notes of a program that prints faster than its epochs are recorded.
-const UNRECORDED_MAX: usize = 64;
+/// Bounds the notes of a program that has many reports in each epoch.
+const HANDLED_MAX: usize = 64;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Notes {
@@ -102,18 +102,21 @@ impl Notes {
         self.stored.clear();
     }
 
-    pub fn note_report(&mut self, report: &Report) {
-        // JSON has no NaN.
-        let mut report = report.clone();
-        report.metrics.retain(|_, value| value.is_finite());
+    /// `queued` reports wait to be recorded, the `new` ones among them.
+    pub fn note_reports(&mut self, terms: &Terms, mut new: Vec<Report>, queued: usize) {
+        for report in &mut new {
+            // JSON has no NaN.
+            report.metrics.retain(|_, value| value.is_finite());
+        }
         for (_, reports) in &mut self.unrecorded {
-            reports.drain(..reports.len().saturating_sub(UNRECORDED_MAX - 1));
-            reports.push(report.clone());
+            reports.extend_from_slice(&new);
+            terms.shorten(reports, queued.min(DENSE_EPOCHS) + HANDLED_MAX);
         }
     }
 
     pub fn note_storing(&mut self, input: Option<Digest>, listing: &Listing, header: Header) {
-        self.storing = Some((input, listing.digest(), header));
+        // A checkpoint that may have later reports is never taken from the notes.
+        self.storing = Some((input, listing.digest(), Header { ahead: None, ..header }));
     }
 
     /// The checkpoint `state` has these files, and lacks the last `queued` reports. `None` for the files

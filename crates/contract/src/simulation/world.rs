@@ -164,7 +164,7 @@ impl World {
             self.folder.0.retain(|path, _| !added.contains(path));
             open = Some(BTreeSet::new());
         }
-        let may_skip_epoch = self.terms.resumes_latest() && self.terms.is_open(self.epochs);
+        let may_skip_epoch = self.terms.may_run_ahead(self.epochs);
         self.notes.take_over(old, self.input(), (&self.folder, open.as_ref()), may_skip_epoch)
     }
 
@@ -182,7 +182,7 @@ impl World {
         if start.folder == StartFolder::Restored {
             self.folder = stored;
         }
-        let recovers = self.terms.resumes_latest() && self.terms.is_open(self.epochs);
+        let recovers = self.terms.may_run_ahead(self.epochs);
         let queue = self.notes.unrecorded(self.input()).into_iter().filter(|_| recovers).collect();
         let listing = Some(&self.folder).filter(|_| !start.has_unstored_save);
         self.notes.note_stored(self.input(), listing, usize::MAX);
@@ -224,7 +224,7 @@ impl World {
         if let Some(report) =
             process.program.take(step, &mut self.folder, UNIX_EPOCH + self.clock.1)
         {
-            self.notes.note_report(&report);
+            self.notes.note_reports(&self.terms, vec![report.clone()], process.queue.len() + 1);
             self.log.push(report.clone());
             process.queue.push_back(report);
         }

@@ -13,14 +13,11 @@ use std::time::{Duration, Instant, SystemTime};
 use wallaby_contract::folder::{
     Attribution, CLOCK_TICK, CapturedEpoch, Listing, POLL, SaveWait, Scored,
 };
-use wallaby_contract::{Files, Header, Occasion, Outcome, Report, Source};
+use wallaby_contract::{DENSE_EPOCHS, Files, Header, Occasion, Outcome, Report, Source};
 use wallaby_core::compat::Rule;
 use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::workload::ProgramKind;
-
-/// How many unrecorded reports a checkpoint keeps. A restart that misses further ones gives a warning.
-const AHEAD_MAX: usize = 64;
 
 /// How long a program that has run ahead may take to close its save. The file may also be a log.
 const CLOSING_MAX: Duration = Duration::from_secs(1);
@@ -92,11 +89,10 @@ impl TrialProcess {
         };
         // A save that follows a print may be the one for SIGTERM, or one that an error has cut off.
         let is_ending = self.grace.is_some() || self.process.status.is_some_and(|it| !it.success());
-        let is_overtaken =
-            report.is_recovered && (self.reports.has_next() || report.time.is_none());
+        let is_overtaken = report.is_carried || report.is_recovered && self.reports.has_next();
         let is_doubtful = !is_exact || is_printed && is_ending || is_overtaken;
-        if self.may_run_ahead() && (!is_exact || is_overtaken) {
-            checkpoint.header.ahead = self.reports.ahead(AHEAD_MAX);
+        if self.contract.may_run_ahead() && (is_overtaken || !is_exact && self.reports.has_next()) {
+            checkpoint.header.ahead = Some(self.reports.ahead(self.contract.terms()));
         }
         let interval = match report.time.filter(|_| report.is_recovered) {
             Some(time) => Some([time - Duration::from_secs(1), time]),
@@ -108,16 +104,11 @@ impl TrialProcess {
         Ok(is_exact)
     }
 
-    /// Whether a restart gets the newest save, even if that is later than the last recorded report.
-    fn may_run_ahead(&self) -> bool {
-        let terms = self.contract.terms();
-        terms.resumes_latest() && terms.is_open(self.contract.unit().epochs)
-    }
-
     /// A program that has run ahead may have been stopped in the middle of a later save. This lets it
     /// run until it has no save open, and leaves it stopped.
     fn finish_save(&mut self, job: &Job<'_>) -> Result<(), Error> {
-        let (began, is_ahead) = (Instant::now(), self.may_run_ahead() && self.reports.has_next());
+        let began = Instant::now();
+        let is_ahead = self.contract.may_run_ahead() && self.reports.has_next();
         while is_ahead && self.process.status.is_none() && !self.keeps_file_open {
             let saves = self.prints.saves_in(list(&self.process.workspace.files()));
             if !self.process.is_writing(&saves) {
@@ -127,7 +118,8 @@ impl TrialProcess {
             self.process.signal(Signal::CONT);
             self.read_output(Duration::from_millis(1))?;
             self.freeze()?;
-            self.keeps_file_open = began.elapsed() > CLOSING_MAX;
+            self.keeps_file_open =
+                began.elapsed() > CLOSING_MAX || self.reports.queued() > DENSE_EPOCHS;
         }
         Ok(())
     }
@@ -288,6 +280,14 @@ impl TrialProcess {
         outcome: Outcome,
     ) -> Result<UnitResult, Error> {
         let Outcome { mut header, files, mut output, fault } = outcome;
+        if files == Files::None {
+            self.terminate();
+            (self.listing, self.terminating) = (Listing::default(), None);
+            return Ok(UnitResult {
+                checkpoint: Checkpoint::default().with_header(header),
+                output,
+            });
+        }
         let has_contract = job.hosting.follows(Rule::TrialContract);
         let at_report = self.at_report.take_if(|_| files == Files::Captured || header.has_ended);
         header.is_inexact |= at_report.as_ref().is_some_and(|it| it.checkpoint.header.is_inexact);

@@ -177,12 +177,11 @@ impl TrialProcess {
 
     /// Notes new reports beside the folder, so that a crash before they are recorded loses none.
     fn note_reports(&mut self) {
-        let (terms, epochs) = (self.contract.terms(), self.contract.unit().epochs);
         if let Some(folder) = &mut self.process.workspace.durable
-            && terms.resumes_latest()
-            && terms.is_open(epochs)
+            && self.contract.may_run_ahead()
         {
-            folder.note_reports(&self.reports.take_unnoted());
+            let new = self.reports.take_unnoted();
+            folder.note_reports(self.contract.terms(), new, self.reports.queued());
         }
     }
 

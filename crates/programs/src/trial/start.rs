@@ -19,7 +19,7 @@ use rustix::process::Signal;
 use std::path::PathBuf;
 use std::time::Instant;
 use wallaby_contract::folder::{Leftover, Listing, PrintHistory, SaveDetector};
-use wallaby_contract::{Contract, Report, Start, StartFolder, Terms, Unit};
+use wallaby_contract::{Contract, Start, StartFolder, Terms, Unit};
 use wallaby_core::compat::Rule;
 use wallaby_core::spec::EPOCHS;
 use wallaby_core::workload::ProgramKind;
@@ -69,7 +69,7 @@ pub(super) fn prepare(
     };
     let is_durable = terms.is_durable && !is_overlaid;
     let mut folder = is_durable.then(|| DurableFolder::open(job)).flatten();
-    let may_skip_epoch = terms.resumes_latest() && terms.is_open(unit.epochs);
+    let may_skip_epoch = terms.may_run_ahead(unit.epochs);
     let leftover = folder
         .as_mut()
         .map_or(Leftover::Nothing, |it| it.leftover(storage.newest(), may_skip_epoch));
@@ -144,10 +144,8 @@ impl TrialProcess {
         let is_resumed = start.is_resumed(&unit) || start.folder == StartFolder::AsLeft;
         let resumed = Some(&unit.before).filter(|_| is_resumed);
         reports.prepare(resumed, MetricsFile::new(job, &workspace, &directory, resumed));
-        if terms.resumes_latest() && terms.is_open(unit.epochs) {
-            // After a fallback, they would only lead back to the files that the program has rejected.
-            let ahead = unit.before.ahead.iter().filter(|_| !unit.is_clone && !unit.is_fallback);
-            let ahead = ahead.map(|it| Report { is_recovered: true, ..it.clone() });
+        if terms.may_run_ahead(unit.epochs) {
+            let ahead = unit.before.carried().filter(|_| !unit.is_clone);
             let noted = workspace.durable.iter().flat_map(|it| it.unrecorded(storage.newest()));
             reports.recover(ahead.chain(noted));
         }

@@ -249,7 +249,12 @@ impl TrialProcess {
             self.process.workspace.detach(job.hosting, checkpoint, |_| false)?;
             require_unchanged(store(storage, checkpoint, || job.show_activity())?)?;
         }
-        let queued = self.reports.queued() + usize::from(self.at_report.is_some());
+        let Header { ahead, occasion, .. } = &checkpoint.header;
+        let queued = match occasion.is_none() && ahead.as_ref().is_some_and(|it| !it.is_empty()) {
+            // The checkpoint has them itself.
+            true => 0,
+            false => self.reports.queued() + usize::from(self.at_report.is_some()),
+        };
         if let Some(folder) = &mut self.process.workspace.durable {
             folder.note_stored(storage.newest(), Some(&self.listing), queued);
         }

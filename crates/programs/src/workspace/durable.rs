@@ -11,7 +11,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use wallaby_contract::folder::{Leftover, Listing, Notes, POLL, UnfinishedSave};
-use wallaby_contract::{Header, Report};
+use wallaby_contract::{Header, Report, Terms};
 use wallaby_core::ids::Digest;
 
 const FILES: &str = "files";
@@ -153,9 +153,10 @@ impl DurableFolder {
         self.notes.unrecorded(input)
     }
 
-    pub(crate) fn note_reports(&mut self, reports: &[Report]) {
-        reports.iter().for_each(|report| self.notes.note_report(report));
-        if !reports.is_empty() {
+    /// See [`Notes::note_reports`].
+    pub(crate) fn note_reports(&mut self, terms: &Terms, new: Vec<Report>, queued: usize) {
+        if !new.is_empty() {
+            self.notes.note_reports(terms, new, queued);
             self.write();
         }
     }
