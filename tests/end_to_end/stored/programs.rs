@@ -151,3 +151,15 @@ fn the_decisions_of_a_stored_default_search_replay_and_it_can_be_extended() {
     );
     assert!(replays("runs/curve-1") > before);
 }
+
+#[test]
+fn a_pruned_trial_continues_with_the_reports_that_its_checkpoint_carries() {
+    let sandbox = unpack_fixture("format-11");
+    assert_matches_fixture(&sandbox, "bursts-1", "runs/bursts-1");
+    // It was pruned at epoch 4, with the save of epoch 6.
+    let extended = succeed(&sandbox, "extend runs/bursts-1 --trial 6");
+    assert!(!extended.err.contains("starts over"), "{}", extended.err);
+    let trials = json(&succeed(&sandbox, "trials runs/bursts-1 --json").out);
+    let trial = trials.as_array().unwrap().iter().find(|it| it["trial"] == 6).unwrap();
+    assert_eq!(trial["epochs"], 12);
+}
