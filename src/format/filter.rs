@@ -65,6 +65,15 @@ impl Filter {
         }
     }
 
+    /// The name of its column, if a hyperparameter has the same name and other values.
+    pub(crate) fn hidden_hyperparameter<'a>(&self, frame: &'a DataFrame) -> Option<&'a str> {
+        let (column, name) = self.column.map(|at| (at, &frame.columns[at]))?;
+        let hidden =
+            frame.columns.iter().position(|it| it.strip_prefix("config.") == Some(name))?;
+        let number = |cell: &FrameCell| cell.as_ref().and_then(Value::as_f64);
+        frame.rows.iter().any(|row| number(&row[column]) != number(&row[hidden])).then_some(name)
+    }
+
     /// Whether `row` matches. It must come from the table that the filter was parsed for. `state` is
     /// its trial's state as text output names it.
     pub(crate) fn accepts(&self, row: &[FrameCell], state: &str) -> bool {

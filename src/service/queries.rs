@@ -161,6 +161,11 @@ impl Service {
                 .map_err(|why| Error::Usage(format!("--where '{text}': {why}")))
         };
         let filters: Vec<Filter> = request.filters.iter().map(parse).collect::<Result<_, _>>()?;
+        for name in filters.iter().filter_map(|it| it.hidden_hyperparameter(&table.sheet)) {
+            self.warn(&format!(
+                "--where: {name} is not the hyperparameter of that name, which is config.{name}"
+            ));
+        }
         let mut rows = std::mem::take(&mut table.sheet.rows);
         let all = rows.len();
         rows.retain(|row| filters.iter().all(|filter| filter.accepts(row, table.state_of(row))));
