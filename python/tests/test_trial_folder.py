@@ -85,6 +85,15 @@ for epoch in range(start, 10):
     show(epoch, 1)
     time.sleep(0.05)
 """
+# It has saved its last epoch long before it prints that, and then it prints a summary.
+SAVED_LAST = """
+if start == 1:
+    save(8)
+    show(1, 7, 8)
+    time.sleep(0.3)
+    show(8, 1, 8)
+print(f"Done. best val_loss={x + 1}")
+"""
 # When it prints a burst, only one of the two files of its save is new.
 TORN = """
 assert start == 1 or file.with_name("optimizer").read_text() == file.read_text()
@@ -189,17 +198,21 @@ class Edition(Script):
     def test_a_save_without_its_report_is_not_given_up(self):
         self.study(halt="saved 3")
         self.interrupt(signal.SIGKILL)
-        self.said()
+        self.assertIn("its curve may lack its best value", self.said())
         self.assertEqual((self.starts(), self.curve()), ([0, 3], [(1, 0.9), (2, 0.3), (4, 0.7)]))
 
     def test_a_paused_program_that_had_run_ahead_loses_no_epoch(self):
         self.assertNotIn("starts over", self.check_pruned_curves("EPOCHS, BURST, BEST = 9, 3, 2" + AHEAD))
 
     def test_a_paused_program_that_had_run_far_ahead_loses_no_epoch(self):
-        self.check_pruned_curves("EPOCHS, BURST, BEST = 200, 100, 80" + AHEAD, best=80)
+        self.check_pruned_curves("EPOCHS, BURST, BEST = 72, 72, 70" + AHEAD, best=70)
 
     def test_a_paused_program_that_had_saved_an_unprinted_epoch_starts_over(self):
         self.assertIn("seemed to skip an epoch", self.check_pruned_curves(SAVED_AHEAD))
+
+    def test_a_paused_program_that_had_saved_its_last_epoch_unprinted_starts_over(self):
+        self.assertNotIn("warning", self.check_pruned_curves(SAVED_LAST, best=8))
+        self.assertEqual({it["epochs"] for it in self.json("trials", "run") if it["end"] == "completed"}, {8})
 
     def test_a_paused_program_that_fails_on_a_later_save_starts_over(self):
         self.assertIn("failed on that save", self.check_pruned_curves(TORN))
@@ -211,7 +224,7 @@ class Edition(Script):
         rest = "[search]\nspace.x = { low = 0.0, high = 1.0 }\n[budget]\ntrainings = 5\n"
         self.study(script=PRINTING + script, arguments="", rest=rest)
         said = self.said()
-        self.assertNotIn("its curve lacks some", said)
+        self.assertNotIn("its curve may lack", said)
         trials, rows = self.json("trials", "run"), list(csv.DictReader(self.text("run/curves.csv").splitlines()))
         self.assertEqual({row["end"] for row in trials}, {"completed", "stopped"})
         for trial in trials:
@@ -226,6 +239,7 @@ class Edition(Script):
         self.said()
         rows = self.json("trials", "run", "--where", "lr > 0")
         self.assertEqual([(row["lr"], row["epochs"]) for row in rows], [(0.25, 3), (0.5, 3)])
+        self.assertIn("which is config.lr", self.call("trials", "run", "--where", "lr > 0").stderr)
 
     def test_an_objective_with_a_columns_name_converts_to_optunas_value(self):
         self.study(script="import wallaby\nwallaby.report(rank=7)", arguments="")

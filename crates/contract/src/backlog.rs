@@ -2,10 +2,32 @@
 //! later save does not make them again, so they are kept with that save.
 
 use crate::{Report, Terms};
+use serde::{Deserialize, Serialize};
 use wallaby_core::unit::Metrics;
 
 /// Up to this many epochs, each report is one. A backlog of that length is therefore kept whole.
 pub const DENSE_EPOCHS: usize = 1000;
+
+/// A program that has run for no longer is repeated rather than left in doubt.
+const BRIEF_SECONDS: u64 = 60;
+
+/// How far a program had come when the files of a checkpoint were captured.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Ahead {
+    /// Its reports after that of the checkpoint.
+    pub reports: Vec<Report>,
+    /// It had exited successfully, so it had no further report to make.
+    pub has_exited: bool,
+    /// How long its process had run.
+    pub seconds: u64,
+}
+
+impl Ahead {
+    /// Whether it may have saved a further epoch as fast as it has printed the `recorded` ones.
+    pub(crate) fn may_hide_epoch(&self, recorded: u32) -> bool {
+        !self.has_exited && self.seconds < BRIEF_SECONDS.max(recorded.into())
+    }
+}
 
 impl Terms {
     /// The indices of the reports that a checkpoint keeps of a backlog. Later epochs have only the best

@@ -216,7 +216,10 @@ impl Contract {
         };
         Ok(match placement {
             Placement::Skipped => Action::Continue,
-            Placement::AfterGap => self.start_over(origin::SAVED_UNREPORTED),
+            Placement::AfterGap => {
+                self.warn(origin::SAVED_UNREPORTED);
+                self.start_over()
+            }
             Placement::LastAgain(source) => {
                 let occasion =
                     if source == Source::Call { Occasion::Report } else { Occasion::Change };
@@ -326,7 +329,7 @@ impl Contract {
         if self.unit.is_clone {
             header.counters.clear();
         }
-        header.ahead.take_if(|it| it.is_empty() || self.unit.is_clone);
+        header.ahead.take_if(|it| it.reports.is_empty() || self.unit.is_clone);
         header
     }
 

@@ -1,7 +1,7 @@
 //! What a program's checkpoint holds besides the contents of its files. Stored hashes cover its JSON,
 //! so the fields keep their names and their order.
 
-use crate::{Layout, Report};
+use crate::{Ahead, Layout, Report};
 use serde::{Deserialize, Serialize};
 use wallaby_core::curve::Position;
 use wallaby_core::unit::Metrics;
@@ -43,10 +43,9 @@ pub struct Header {
     /// This is the last epoch, and the program has failed after it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_exit: bool,
-    /// Set in a trial of open length if the program had run ahead when these files were captured. It has
-    /// the reports that are still unrecorded, since a process that resumes would not make them again.
+    /// Set in a trial of open length if the program had run ahead when these files were captured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ahead: Option<Vec<Report>>,
+    pub ahead: Option<Ahead>,
 }
 
 impl Header {
@@ -58,7 +57,12 @@ impl Header {
     /// The reports of [`Self::ahead`], as a new process gets them.
     pub fn carried(&self) -> impl Iterator<Item = Report> {
         let carry = |it: &Report| Report { is_recovered: true, is_carried: true, ..it.clone() };
-        self.ahead.iter().flatten().map(carry)
+        self.ahead.iter().flat_map(|it| &it.reports).map(carry)
+    }
+
+    /// Whether the trial is of open length, and its last epoch has come with a counter.
+    pub fn is_numbered(&self) -> bool {
+        self.trail.last().is_some_and(|it| it.position.is_known())
     }
 
     /// Whether it has reports whose numbers may not show where a restarted program resumes.

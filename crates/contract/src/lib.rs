@@ -16,7 +16,7 @@ mod simulation;
 mod start;
 mod terms;
 
-pub use backlog::DENSE_EPOCHS;
+pub use backlog::{Ahead, DENSE_EPOCHS};
 pub use contract::Contract;
 pub use event::{Action, Ending, Event, Fault, Files, Outcome, Readings, Report, Source, Torn};
 pub use header::{Header, Occasion};

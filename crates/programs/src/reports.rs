@@ -51,6 +51,9 @@ pub(crate) struct Reports {
     /// Prints count only if the program exits without having used `wallaby.report`.
     expects_channel: bool,
     has_printed_epochs: bool,
+    /// The process resumes after numbered epochs, and has printed no value yet. One without a number is then
+    /// a summary, as the reader would have concluded from the earlier lines.
+    expects_counter: bool,
     /// Studies from before format 3 record a return value as one more epoch, if the budget has one
     /// left.
     returns_as_epoch: bool,
@@ -112,6 +115,7 @@ impl Reports {
             options,
             expects_channel: false,
             has_printed_epochs: false,
+            expects_counter: false,
             returns_as_epoch: !hosting.follows(Rule::ReturnedResult),
             epochs_left: epochs,
             curve,
@@ -134,6 +138,7 @@ impl Reports {
         }
         if let Some(before) = resumed.filter(|it| it.reports > 0 || !it.pending.is_empty()) {
             self.nans_left = 0;
+            self.expects_counter = before.is_numbered() && self.options.patterns.is_empty();
             self.inherited =
                 if self.options.single_epoch { before.pending.clone() } else { Metrics::new() };
         }
@@ -402,6 +407,11 @@ impl Reports {
         let report = loop {
             let report = pop(self.source(), kind)?;
             self.noted = self.noted.saturating_sub(1);
+            let expects_counter =
+                std::mem::take(&mut self.expects_counter) && kind == Source::Print;
+            if expects_counter && !report.position.is_known() {
+                continue;
+            }
             if self.nans_left == 0 || is_finite(&report.metrics, &self.options) {
                 break report;
             }

@@ -97,6 +97,9 @@ impl Contract {
             return Ok(store(header, ProgramOutput { exit: Some(exit), ..last.output }, None));
         }
         self.check_caught_up()?;
+        if self.may_have_skipped_last() {
+            return Ok(self.start_over());
+        }
         self.check_silent_exit()?;
         self.check_curve();
         self.observe_restart();
@@ -142,7 +145,8 @@ impl Contract {
                 "it did not survive its wait for the policy, as ranks that time out do not: {reason}"
             )),
             Fault::Failed(reason) if self.may_start_over() => {
-                return Ok(self.start_over(&format!("{FAILED_ON_LATER_SAVE}: {reason}")));
+                self.warn(format!("{FAILED_ON_LATER_SAVE}: {reason}"));
+                return Ok(self.start_over());
             }
             Fault::Failed(reason) => self.blame_save(reason),
             fault => fault,

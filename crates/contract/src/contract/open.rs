@@ -24,8 +24,8 @@ const MAY_BE_FOLDS: &str = "the program numbers its values only up to ten, and t
 const STARTS_OVER: &str = "the program's epoch or step starts over within a trial, as with folds, so its last \
     value ranks it; report or return the mean last";
 
-const RAN_AHEAD: &str = "the program had run ahead of its recorded epochs when it was stopped, and resumed \
-    after them, so its curve lacks some and its best value may be missed; `wallaby.report` waits for each epoch";
+const GAP: &str = "after a restart the program seemed to skip an epoch, whose save had come before its report \
+    was read, so its curve may lack its best value";
 
 /// The callbacks number a trial's trainings with this metric, from the second on.
 const TRAINING: &str = "training";
@@ -110,8 +110,8 @@ impl Contract {
             if self.may_be_gap_of_pause(intervals) {
                 return Ok(Placement::AfterGap);
             }
-            if self.origin.has_run_ahead {
-                self.warn(RAN_AHEAD);
+            if self.origin.may_be_ahead && self.origin.has_saves && !is_later_training {
+                self.warn(GAP);
             }
         }
         // A logger may write a row twice.
@@ -136,7 +136,11 @@ impl Contract {
     fn gap_before(&self, position: Position) -> Option<f64> {
         let intervals = |counter: fn(Position) -> Option<f64>| {
             let mut recorded = self.unit.before.trail.iter().rev().map(|it| counter(it.position));
-            let last = recorded.next()??;
+            let Some(last) = recorded.next() else {
+                // Nothing is recorded, and a first epoch has the number 0 or 1.
+                return position.epoch.filter(|it| *it == 2.0 || *it == 3.0);
+            };
+            let last = last?;
             let interval = recorded.next().flatten().map_or(last.max(1.0), |it| last - it);
             Some(if interval > 0.0 { (counter(position)? - last) / interval } else { 0.0 })
         };

@@ -3,7 +3,7 @@
 
 use super::Contract;
 use crate::folder::Listing;
-use crate::{Action, Fault, Files, Occasion, Outcome, Readings, Start, Terms, Unit};
+use crate::{Action, Ahead, Fault, Files, Occasion, Outcome, Readings, Start, Terms, Unit};
 use wallaby_core::compat::Rule;
 use wallaby_core::unit::Discard;
 
@@ -31,10 +31,8 @@ pub(super) struct Origin {
     /// They are recorded for an epoch that the program had already left behind.
     is_late: bool,
     pub(super) may_be_ahead: bool,
-    /// The program that wrote them may have made reports that were not recorded yet.
-    pub(super) has_run_ahead: bool,
-    /// They were captured at an arbitrary moment, since the program had run ahead.
-    is_overtaken: bool,
+    /// Set if they were captured at an arbitrary moment, since the program had run ahead.
+    ahead: Option<Ahead>,
     /// They were captured at a report that the program has not waited for.
     is_at_print: bool,
     /// Such files have been given up, so the folder is empty.
@@ -64,8 +62,7 @@ impl Origin {
             has_saves: folder.has_saves(),
             is_leftover,
             is_late,
-            has_run_ahead: is_late || before.ahead.is_some(),
-            is_overtaken: is_overtaken && folder.has_saves(),
+            ahead: before.ahead.clone().filter(|_| is_overtaken && folder.has_saves()),
             is_at_print: is_unvouched
                 && before.occasion.is_none()
                 && unit.is_own()
@@ -75,6 +72,7 @@ impl Origin {
             may_be_torn: is_leftover || unit.is_own() && is_unvouched,
             may_be_ahead: is_leftover
                 || is_late
+                || is_overtaken
                 || before.occasion.is_some_and(|it| it != Occasion::Report),
             unobserved: Some(before.reports).filter(|reports| *reports > 0 && unit.is_own()),
             ..Self::default()
@@ -136,24 +134,33 @@ impl Contract {
     /// Whether a failure may be due to files that were captured at an arbitrary moment.
     pub(super) fn may_start_over(&self) -> bool {
         let is_first = !self.stored.is_own && !self.origin.has_reported;
-        self.origin.is_overtaken && self.terms.takes_snapshots() && is_first
+        self.origin.ahead.is_some() && self.terms.takes_snapshots() && is_first
     }
 
     /// Whether a policy may have paused the program between a save and its print. Unless the program had
     /// run ahead, that leaves out one report, so a longer gap is its own schedule.
     pub(super) fn may_be_gap_of_pause(&self, intervals: f64) -> bool {
         let is_one = self.origin.is_at_print && intervals.round() == 2.0;
-        (self.origin.is_overtaken || is_one)
-            && !self.terms.never_prunes
-            && self.terms.takes_snapshots()
+        (self.origin.ahead.is_some() || is_one) && self.may_be_paused()
+    }
+
+    /// Whether a policy may have paused a program that has now exited between its last save and its print.
+    pub(super) fn may_have_skipped_last(&self) -> bool {
+        let hides = |it: &Ahead| it.may_hide_epoch(self.unit.before.reports);
+        !self.origin.has_reported
+            && self.origin.ahead.as_ref().is_some_and(hides)
+            && self.may_be_paused()
+    }
+
+    fn may_be_paused(&self) -> bool {
+        !self.terms.never_prunes && self.terms.takes_snapshots()
     }
 
     /// Gives up the files and keeps the recorded epochs, which the next process repeats. A rollback would
     /// find the same files in earlier checkpoints, and would lead to the same pause again.
-    pub(super) fn start_over(&mut self, warning: &str) -> Action {
-        self.warn(warning);
+    pub(super) fn start_over(&mut self) -> Action {
         let mut header = self.snapshot_header(Occasion::Change, &Readings::default());
-        header.ahead = Some(Vec::new());
+        header.ahead = Some(Ahead::default());
         let outcome =
             Outcome { header, files: Files::None, output: self.take_output(), fault: None };
         Action::Store(outcome.into())
@@ -180,6 +187,7 @@ impl Contract {
         let before = &self.unit.before;
         if !self.origin.may_be_ahead
             || self.origin.has_reported
+            || self.origin.ahead.as_ref().is_some_and(|it| it.has_exited)
             || before.reports >= self.unit.epochs
         {
             return Ok(());

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant, SystemTime};
 use wallaby_contract::folder::{
     Attribution, CLOCK_TICK, CapturedEpoch, Listing, POLL, SaveWait, Scored,
 };
-use wallaby_contract::{DENSE_EPOCHS, Files, Header, Occasion, Outcome, Report, Source};
+use wallaby_contract::{Ahead, DENSE_EPOCHS, Files, Header, Occasion, Outcome, Report, Source};
 use wallaby_core::compat::Rule;
 use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
@@ -83,6 +83,7 @@ impl TrialProcess {
         // Until it is stored, the report counts as unrecorded.
         self.at_report = Some(AtReport::default());
         let is_printed = report.source != Source::Call && !report.is_recovered;
+        let previous_files = self.listing.digest();
         let (mut checkpoint, is_exact) = match is_printed {
             true => self.capture_printed(job, storage)?,
             false => (self.capture_files(job)?, true),
@@ -91,8 +92,10 @@ impl TrialProcess {
         let is_ending = self.grace.is_some() || self.process.status.is_some_and(|it| !it.success());
         let is_overtaken = report.is_carried || report.is_recovered && self.reports.has_next();
         let is_doubtful = !is_exact || is_printed && is_ending || is_overtaken;
-        if self.contract.may_run_ahead() && (is_overtaken || !is_exact && self.reports.has_next()) {
-            checkpoint.header.ahead = Some(self.reports.ahead(self.contract.terms()));
+        if self.contract.may_run_ahead() {
+            let is_ahead = is_overtaken || !is_exact && self.reports.has_next();
+            let is_unchanged = is_printed && self.listing.digest() == previous_files;
+            checkpoint.header.ahead = self.ahead(report, is_ahead, is_unchanged);
         }
         let interval = match report.time.filter(|_| report.is_recovered) {
             Some(time) => Some([time - Duration::from_secs(1), time]),
@@ -102,6 +105,24 @@ impl TrialProcess {
         let scored = self.judge(job, &checkpoint, (number, interval), is_doubtful, is_printed);
         self.at_report = Some(AtReport { checkpoint, listing: self.listing.clone(), scored });
         Ok(is_exact)
+    }
+
+    /// The [`Header::ahead`] of a report. The last one of a backlog has the same files as the others.
+    fn ahead(&mut self, report: &Report, is_ahead: bool, is_unchanged: bool) -> Option<Ahead> {
+        let before = self.contract.unit().before.ahead.as_ref();
+        let was_ahead = before.is_some_and(|it| !it.reports.is_empty());
+        if !(is_ahead || was_ahead && is_unchanged) {
+            return None;
+        }
+        let reports = self.reports.ahead(self.contract.terms());
+        Some(match before.filter(|_| report.is_recovered) {
+            Some(before) => Ahead { reports, ..*before },
+            None => Ahead {
+                reports,
+                has_exited: self.process.status.is_some_and(|it| it.success()),
+                seconds: self.started.elapsed().as_secs(),
+            },
+        })
     }
 
     /// A program that has run ahead may have been stopped in the middle of a later save. This lets it

@@ -250,11 +250,12 @@ impl TrialProcess {
             require_unchanged(store(storage, checkpoint, || job.show_activity())?)?;
         }
         let Header { ahead, occasion, .. } = &checkpoint.header;
-        let queued = match occasion.is_none() && ahead.as_ref().is_some_and(|it| !it.is_empty()) {
-            // The checkpoint has them itself.
-            true => 0,
-            false => self.reports.queued() + usize::from(self.at_report.is_some()),
-        };
+        let queued =
+            match occasion.is_none() && ahead.as_ref().is_some_and(|it| !it.reports.is_empty()) {
+                // The checkpoint has them itself.
+                true => 0,
+                false => self.reports.queued() + usize::from(self.at_report.is_some()),
+            };
         if let Some(folder) = &mut self.process.workspace.durable {
             folder.note_stored(storage.newest(), Some(&self.listing), queued);
         }
