@@ -202,7 +202,7 @@ class Edition(Script):
         self.assertEqual((self.starts(), self.curve()), ([0, 3], [(1, 0.9), (2, 0.3), (4, 0.7)]))
 
     def test_a_paused_program_that_had_run_ahead_loses_no_epoch(self):
-        self.assertNotIn("starts over", self.check_pruned_curves("EPOCHS, BURST, BEST = 9, 3, 2" + AHEAD))
+        self.check_pruned_curves("EPOCHS, BURST, BEST = 9, 3, 2" + AHEAD)
 
     def test_a_paused_program_that_had_run_far_ahead_loses_no_epoch(self):
         self.check_pruned_curves("EPOCHS, BURST, BEST = 72, 72, 70" + AHEAD, best=70)

@@ -8,8 +8,8 @@ use wallaby_core::unit::Metrics;
 /// Up to this many epochs, each report is one. A backlog of that length is therefore kept whole.
 pub const DENSE_EPOCHS: usize = 1000;
 
-/// A program that has run for no longer is repeated rather than left in doubt.
-const BRIEF_SECONDS: u64 = 60;
+/// Training that takes less is repeated rather than left in doubt.
+pub(crate) const BRIEF_SECONDS: u64 = 60;
 
 /// How far a program had come when the files of a checkpoint were captured.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -18,14 +18,15 @@ pub struct Ahead {
     pub reports: Vec<Report>,
     /// It had exited successfully, so it had no further report to make.
     pub has_exited: bool,
-    /// How long its process had run.
-    pub seconds: u64,
+    /// It had not closed its save in time.
+    pub was_saving: bool,
+    /// About how long it would take to get as far again, if that is known.
+    pub seconds: Option<u64>,
 }
 
 impl Ahead {
-    /// Whether it may have saved a further epoch as fast as it has printed the `recorded` ones.
-    pub(crate) fn may_hide_epoch(&self, recorded: u32) -> bool {
-        !self.has_exited && self.seconds < BRIEF_SECONDS.max(recorded.into())
+    pub(crate) fn is_brief(&self) -> bool {
+        self.seconds.is_some_and(|it| it < BRIEF_SECONDS)
     }
 }
 

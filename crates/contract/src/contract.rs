@@ -216,10 +216,7 @@ impl Contract {
         };
         Ok(match placement {
             Placement::Skipped => Action::Continue,
-            Placement::AfterGap => {
-                self.warn(origin::SAVED_UNREPORTED);
-                self.start_over()
-            }
+            Placement::AfterGap => self.start_over(),
             Placement::LastAgain(source) => {
                 let occasion =
                     if source == Source::Call { Occasion::Report } else { Occasion::Change };

@@ -4,11 +4,15 @@
 mod program;
 mod world;
 
-use crate::folder::Leftover;
-use crate::{Action, Contract, Event, Report, Source, Start, Terms, Unit};
+use crate::folder::{Entry, Leftover, Listing};
+use crate::header::Recorded;
+use crate::{Action, Ahead, Contract, Ending, Event, Fault, Files, Header, Readings, Report};
+use crate::{Source, Start, Terms, Unit};
 use program::{FINAL, Script, epoch_of, scripts};
 use proptest::prelude::*;
+use std::time::{Duration, UNIX_EPOCH};
 use wallaby_core::compat::Rules;
+use wallaby_core::curve::Position;
 use wallaby_core::program::{ProgramSpec, Resume};
 use wallaby_core::spec::{Direction, EPOCHS};
 use world::{Accident, World};
@@ -161,4 +165,54 @@ fn a_long_backlog_keeps_its_best_and_its_last_report() {
     assert_eq!(kept, Vec::from_iter((0..1000).chain([1500, 2999])));
     terms.shorten(&mut reports, 2);
     assert_eq!(reports, [1500, 2998, 2999].map(report));
+}
+
+/// What a program gets for an event after it has been restarted from its epoch 4.
+fn after_restart(ahead: Option<Ahead>, event: Event) -> (Action, bool) {
+    let position = |epoch: u32| Position { epoch: Some(epoch.into()), step: None };
+    let trail = (1..=4).map(|epoch| Recorded { epoch, position: position(epoch), objective: 1.0 });
+    let before = Header {
+        reports: 4,
+        is_unannounced: true,
+        trail: trail.collect(),
+        ahead,
+        ..Header::default()
+    };
+    let (terms, unit) =
+        (terms(Resume::Latest, false), Unit { before, epochs: *EPOCHS.end(), ..Unit::default() });
+    let start = Start::plan(&terms, &unit, &Leftover::Nothing);
+    let mut contract = Contract::new(terms, unit, &start, saved());
+    (contract.handle(event), !contract.take_warnings().is_empty())
+}
+
+fn saved() -> Listing {
+    Listing([("model.pt".to_owned(), Entry { bytes: 1, modified: UNIX_EPOCH })].into())
+}
+
+#[test]
+fn only_a_brief_training_gives_up_its_save_on_suspicion() {
+    let starts_over =
+        |action: &Action| matches!(action, Action::Store(it) if it.files == Files::None);
+    for (seconds, is_brief) in [(1, true), (3600, false)] {
+        let skipping = Event::Reported(Report {
+            metrics: [("loss".to_owned(), 0.5)].into(),
+            source: Source::Print,
+            position: Position { epoch: Some(6.0), step: None },
+            age: Duration::from_secs(seconds),
+            ..Report::default()
+        });
+        let ended = |ending| Event::Exited(ending, Readings::default());
+        let failing = ended(Ending::Fault(Fault::Failed("out of memory".to_owned()), saved()));
+        let ahead = Some(Ahead { seconds: Some(seconds), ..Ahead::default() });
+        for (ahead, event, is_said) in [
+            (None, skipping.clone(), true),
+            (ahead.clone(), skipping, true),
+            (ahead.clone(), ended(Ending::Success), !is_brief),
+            (ahead, failing, is_brief),
+        ] {
+            let (action, has_warned) = after_restart(ahead, event);
+            assert_eq!((starts_over(&action), has_warned), (is_brief, is_said), "{action:?}");
+            assert!(!matches!(action, Action::Fail(_)), "{action:?}");
+        }
+    }
 }

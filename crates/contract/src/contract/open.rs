@@ -1,5 +1,5 @@
 //! A trial of open length: each new report is an epoch, and the program's own counters say which
-//! reports are new. No save that a crash has left is given up for the sake of the numbering.
+//! reports are new. Only a brief training gives up its save for the sake of the numbering.
 
 use super::origin::GAP_INTERVALS;
 use super::{Contract, Placement};
@@ -23,9 +23,6 @@ const MAY_BE_FOLDS: &str = "the program numbers its values only up to ten, and t
     value ranks it; if they are a learning curve, call the counter `epoch` or set budget.epochs";
 const STARTS_OVER: &str = "the program's epoch or step starts over within a trial, as with folds, so its last \
     value ranks it; report or return the mean last";
-
-const GAP: &str = "after a restart the program seemed to skip an epoch, whose save had come before its report \
-    was read, so its curve may lack its best value";
 
 /// The callbacks number a trial's trainings with this metric, from the second on.
 const TRAINING: &str = "training";
@@ -106,13 +103,10 @@ impl Contract {
                 Placement::Skipped
             });
         }
-        if let Some(intervals) = self.gap_before(report.position).filter(|_| previous.is_none()) {
-            if self.may_be_gap_of_pause(intervals) {
-                return Ok(Placement::AfterGap);
-            }
-            if self.origin.may_be_ahead && self.origin.has_saves && !is_later_training {
-                self.warn(GAP);
-            }
+        let gap =
+            self.gap_before(report.position).filter(|_| previous.is_none() && !is_later_training);
+        if gap.is_some_and(|intervals| self.judge_gap(intervals, report.age)) {
+            return Ok(Placement::AfterGap);
         }
         // A logger may write a row twice.
         let is_echo = report.source == Source::File && previous == Some((report.position, value));
@@ -132,16 +126,19 @@ impl Contract {
         Ok(self.gather(report, value))
     }
 
-    /// How many of the program's intervals a report is beyond the last recorded one, if that is a gap.
+    /// How many of the program's longest intervals a report is beyond the last recorded one, if that is a gap.
     fn gap_before(&self, position: Position) -> Option<f64> {
+        let trail = &self.unit.before.trail;
+        let Some(last) = trail.last() else {
+            // A first epoch has the number 0 or 1.
+            return position.epoch.filter(|it| *it == 2.0 || *it == 3.0);
+        };
         let intervals = |counter: fn(Position) -> Option<f64>| {
-            let mut recorded = self.unit.before.trail.iter().rev().map(|it| counter(it.position));
-            let Some(last) = recorded.next() else {
-                // Nothing is recorded, and a first epoch has the number 0 or 1.
-                return position.epoch.filter(|it| *it == 2.0 || *it == 3.0);
-            };
-            let last = last?;
-            let interval = recorded.next().flatten().map_or(last.max(1.0), |it| last - it);
+            let last = counter(last.position)?;
+            let pairs = trail.windows(2).filter(|it| it[0].epoch + 1 == it[1].epoch);
+            let lengths =
+                pairs.filter_map(|it| Some(counter(it[1].position)? - counter(it[0].position)?));
+            let interval = lengths.reduce(f64::max).unwrap_or(last.max(1.0));
             Some(if interval > 0.0 { (counter(position)? - last) / interval } else { 0.0 })
         };
         intervals(|it| it.step).or(intervals(|it| it.epoch)).filter(|it| *it >= GAP_INTERVALS)

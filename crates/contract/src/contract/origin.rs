@@ -2,8 +2,10 @@
 //! continue from them. A save may be torn, or lie after an evaluation that was never reported.
 
 use super::Contract;
+use crate::backlog::BRIEF_SECONDS;
 use crate::folder::Listing;
 use crate::{Action, Ahead, Fault, Files, Occasion, Outcome, Readings, Start, Terms, Unit};
+use std::time::Duration;
 use wallaby_core::compat::Rule;
 use wallaby_core::unit::Discard;
 
@@ -14,7 +16,9 @@ const MISSED: &str = "the program was interrupted after a save whose report was 
 
 pub(super) const FAILED_ON_LATER_SAVE: &str = "the program had run ahead of its recorded epochs when it was stopped, \
     and failed on that save, which may be torn, so it starts over";
-pub(super) const SAVED_UNREPORTED: &str = "after a restart the program seemed to skip an epoch, which it may have \
+const GAP: &str = "after a restart the program seemed to skip an epoch, whose save had come before its report \
+    was read, so its curve may lack its best value";
+const SAVED_UNREPORTED: &str = "after a restart the program seemed to skip an epoch, which it may have \
     saved and not printed yet, so it starts over; `wallaby.report` waits for each epoch";
 
 #[derive(Debug, Default)]
@@ -127,29 +131,46 @@ impl Contract {
         match self.origin.is_leftover {
             _ if self.stored.is_own || self.origin.has_reported => None,
             true => Some(Discard::Unstored),
+            // The checkpoint before has the same files.
+            false if self.origin.ahead.is_some() => None,
             false => (!self.unit.is_fallback).then_some(Discard::Newest),
         }
     }
 
-    /// Whether a failure may be due to files that were captured at an arbitrary moment.
+    /// Whether a failure may be due to files that were captured at an arbitrary moment. The cause may be
+    /// another, so a long training keeps its save unless that is known to be torn.
     pub(super) fn may_start_over(&self) -> bool {
         let is_first = !self.stored.is_own && !self.origin.has_reported;
-        self.origin.ahead.is_some() && self.terms.takes_snapshots() && is_first
+        let is_worth_it =
+            self.origin.ahead.as_ref().is_some_and(|it| it.is_brief() || it.was_saving);
+        is_first && is_worth_it && self.terms.takes_snapshots()
     }
 
-    /// Whether a policy may have paused the program between a save and its print. Unless the program had
-    /// run ahead, that leaves out one report, so a longer gap is its own schedule.
-    pub(super) fn may_be_gap_of_pause(&self, intervals: f64) -> bool {
+    /// What to do about a first report that is so many `intervals` beyond the last recorded one, and has
+    /// taken `age`. Returns whether the program is to start over.
+    pub(super) fn judge_gap(&mut self, intervals: f64, age: Duration) -> bool {
+        // Unless it had run ahead, a pause between a save and its print leaves out only one report.
         let is_one = self.origin.is_at_print && intervals.round() == 2.0;
-        (self.origin.ahead.is_some() || is_one) && self.may_be_paused()
+        let seconds = age.as_secs_f64() / intervals * f64::from(self.unit.before.reports);
+        let is_brief = match &self.origin.ahead {
+            Some(ahead) => ahead.is_brief(),
+            None => is_one && seconds < BRIEF_SECONDS as f64,
+        };
+        let starts_over = is_brief && self.may_be_paused();
+        if starts_over {
+            self.warn(SAVED_UNREPORTED);
+        } else if is_one || self.origin.may_be_ahead && self.origin.has_saves {
+            self.warn(GAP);
+        }
+        starts_over
     }
 
-    /// Whether a policy may have paused a program that has now exited between its last save and its print.
+    /// Whether a program that has now exited is to start over, since a policy may have paused it between
+    /// its last save and that print.
     pub(super) fn may_have_skipped_last(&self) -> bool {
-        let hides = |it: &Ahead| it.may_hide_epoch(self.unit.before.reports);
-        !self.origin.has_reported
-            && self.origin.ahead.as_ref().is_some_and(hides)
-            && self.may_be_paused()
+        let is_in_doubt =
+            self.origin.ahead.as_ref().is_some_and(|it| it.is_brief() && !it.has_exited);
+        is_in_doubt && !self.origin.has_reported && self.may_be_paused()
     }
 
     fn may_be_paused(&self) -> bool {

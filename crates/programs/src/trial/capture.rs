@@ -115,13 +115,20 @@ impl TrialProcess {
             return None;
         }
         let reports = self.reports.ahead(self.contract.terms());
-        Some(match before.filter(|_| report.is_recovered) {
-            Some(before) => Ahead { reports, ..*before },
-            None => Ahead {
-                reports,
-                has_exited: self.process.status.is_some_and(|it| it.success()),
-                seconds: self.started.elapsed().as_secs(),
-            },
+        if report.is_recovered {
+            self.first_epochs = self.stored_epochs + 1;
+            return Some(Ahead { reports, ..before.cloned().unwrap_or_default() });
+        }
+        // The epochs of earlier processes are taken to have lasted as long as those of this one.
+        let own = f64::from(self.stored_epochs.saturating_sub(self.first_epochs) + 1)
+            + self.reports.queued() as f64;
+        let seconds =
+            self.started.elapsed().as_secs_f64() * (1.0 + f64::from(self.first_epochs) / own);
+        Some(Ahead {
+            reports,
+            has_exited: self.process.status.is_some_and(|it| it.success()),
+            was_saving: self.keeps_file_open,
+            seconds: Some(seconds as u64),
         })
     }
 

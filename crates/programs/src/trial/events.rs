@@ -56,6 +56,7 @@ impl TrialProcess {
                 (true, _) => {
                     let Some(report) = self.reports.next() else { continue };
                     return Ok(Event::Reported(Report {
+                        age: self.started.elapsed(),
                         is_blocking: self.blocked.is_some(),
                         follows_notice: self.grace.is_some() || self.process.has_got_sigterm(),
                         ..report

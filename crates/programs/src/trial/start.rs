@@ -19,7 +19,7 @@ use rustix::process::Signal;
 use std::path::PathBuf;
 use std::time::Instant;
 use wallaby_contract::folder::{Leftover, Listing, PrintHistory, SaveDetector};
-use wallaby_contract::{Contract, Start, StartFolder, Terms, Unit};
+use wallaby_contract::{Contract, Report, Start, StartFolder, Terms, Unit};
 use wallaby_core::compat::Rule;
 use wallaby_core::spec::EPOCHS;
 use wallaby_core::workload::ProgramKind;
@@ -145,9 +145,13 @@ impl TrialProcess {
         let resumed = Some(&unit.before).filter(|_| is_resumed);
         reports.prepare(resumed, MetricsFile::new(job, &workspace, &directory, resumed));
         if terms.may_run_ahead(unit.epochs) {
-            let ahead = unit.before.carried().filter(|_| !unit.is_clone);
+            let mut all: Vec<_> = unit.before.carried().filter(|_| !unit.is_clone).collect();
             let noted = workspace.durable.iter().flat_map(|it| it.unrecorded(storage.newest()));
-            reports.recover(ahead.chain(noted));
+            let is_new = |it: &Report| {
+                all.iter().all(|other| other.position != it.position || other.metrics != it.metrics)
+            };
+            all.extend(noted.filter(is_new).collect::<Vec<_>>());
+            reports.recover(all.into_iter());
         }
         if let Some(folder) = &mut workspace.durable {
             let stored = Some(&listing).filter(|_| !start.has_unstored_save);
@@ -182,6 +186,7 @@ impl TrialProcess {
             owner: (hosting.study(), hosting.trial),
             started,
             stored_epochs: unit.before.reports,
+            first_epochs: if listing.has_saves() { unit.before.reports } else { 0 },
             has_stored_large: false,
             contract: Contract::new(terms, unit, &start, listing.clone()),
             watched: watched.flatten(),
