@@ -89,4 +89,20 @@ impl<T> Arranged<T> {
     pub fn all(&self) -> impl Iterator<Item = &T> {
         self.partitions.iter().flatten().chain(&self.validation).chain(&self.test)
     }
+
+    /// The same arrangement of other values.
+    ///
+    /// # Errors
+    /// The first error that `change` returns.
+    pub fn try_map<U, E>(
+        &self,
+        mut change: impl FnMut(&T) -> Result<U, E>,
+    ) -> Result<Arranged<U>, E> {
+        let mut all = |shards: &Vec<T>| shards.iter().map(&mut change).collect::<Result<_, E>>();
+        Ok(Arranged {
+            partitions: self.partitions.iter().map(&mut all).collect::<Result<_, E>>()?,
+            validation: all(&self.validation)?,
+            test: all(&self.test)?,
+        })
+    }
 }

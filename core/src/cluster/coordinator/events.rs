@@ -132,8 +132,6 @@ pub enum ClusterCommand {
     },
     /// Stop a unit between two batches.
     Stop { study: StudyId, attempt: UnitAttempt },
-    /// Let a unit save and end after its current partition.
-    Shorten { study: StudyId, attempt: UnitAttempt },
     /// Copy a blob to a node.
     Copy {
         /// The target node.
@@ -165,4 +163,6 @@ pub enum ClusterCommand {
         /// The object.
         origin: Origin,
     },
+    /// Let a unit save and end after its current partition.
+    Shorten { study: StudyId, attempt: UnitAttempt },
 }
