@@ -231,7 +231,8 @@ pub(crate) fn files_note(study: &Study) -> Option<&'static str> {
     }
     trial.has_unscored_best().then_some(
         "it is not known whether the best trial's files hold the model that was scored, since they were \
-         not saved together with that report; save right before each report",
+         not saved together with that report; save right before each report, and make it with \
+         `wallaby.report` if epochs are short",
     )
 }
 
