@@ -27,7 +27,7 @@ impl Invocation {
     pub(crate) fn new(program: &Path, folder: &Path, arguments: &[&str]) -> Self {
         let mut command = Command::new(program);
         command.args(arguments).current_dir(folder).env_remove(FAULTS).env_remove(CLUSTER);
-        command.env("CUDA_VISIBLE_DEVICES", "");
+        command.env("CUDA_VISIBLE_DEVICES", "").env_remove("WALLABY_SOFTWARE_CARDS");
         // Hide any saved cluster login.
         command.env("XDG_CONFIG_HOME", folder.join("nobody"));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
