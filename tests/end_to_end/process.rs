@@ -10,8 +10,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-/// Detects a hung command. Some compute for over 10 s, on cores that other tests share.
-const DEADLINE: Duration = Duration::from_secs(180);
+/// Detects a hung command. Some compute for over 10 s, on cores that other tests share. In the GPU
+/// tests' unoptimised build, the check of a software adapter takes minutes.
+const DEADLINE: Duration = Duration::from_secs(if cfg!(feature = "wgpu") { 1800 } else { 180 });
 
 /// The environment variable that injects faults.
 const FAULTS: &str = "WALLABY_FAULTS";
