@@ -169,7 +169,7 @@ enum Response {
     },
     /// A function waits for its folder to be stored.
     Saved {
-        saved: Header,
+        saved: Box<Header>,
         generators: Json,
     },
     /// A function asks for the validation data.
@@ -373,7 +373,7 @@ impl Worker {
                 if saved.reports >= job.hosting.epoch {
                     job.hosting.checkpoints.as_ref().inspect(|store| store.make_durable());
                 }
-                let content = (saved, generators);
+                let content = (*saved, generators);
                 *folder = Some(hopping_folder::store(job, workspace, content, visit.has_route())?);
                 Ok(json!({}))
             }
