@@ -6,7 +6,7 @@ import pytest
 from manual import ROOT, follow
 
 OUTCOMES = {
-    "tutorials/script.md": r"accuracy = 0\.\d+ <- epoch 1 .* stopped .*trained as much as",
+    "tutorials/script.md": r"accuracy = 0\.\d+ <- epoch 1 .* pruned after epoch .*trained as much as",
     "tutorials/notebook.md": r"'gamma': \S+ 0\.9.*probability_9",
     "tutorials/table.md": "customer,class,probability_no,probability_yes C2000,no",
     "tutorials/cluster.md": " identical ",
