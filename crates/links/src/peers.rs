@@ -18,7 +18,7 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::{Client, Error as ClientError};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::client::TlsStream;
 
 pub use error::LinkError;
@@ -37,6 +37,8 @@ const ERROR_BODY_TIMEOUT: Duration = Duration::from_secs(2);
 const POOL_IDLE: Duration = Duration::from_secs(60);
 /// How many unused connections are kept for each peer.
 const POOL_IDLE_MAX: usize = 8;
+/// The pause between the attempts of a probe.
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The header that names the user on whose behalf a request is made.
 pub const USER_HEADER: &str = "wallaby-user";
@@ -106,6 +108,25 @@ impl Peers {
             Ok(PeerResponse { status: parts.status, headers: parts.headers, body })
         };
         timeout(wait, whole).await.unwrap_or_else(|_| Err(LinkError::timed_out(address, wait)))
+    }
+
+    /// Sends a GET request, and repeats it for up to `wait` while its connection breaks. An exiting
+    /// process closes its sockets one by one, so its port may reset connections before it refuses
+    /// them.
+    ///
+    /// # Errors
+    /// As for [`Peers::request`].
+    pub async fn probe(&self, address: &str, path: &str, wait: Duration) -> Result<(), LinkError> {
+        let deadline = Instant::now() + wait;
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            match self.request(address, Method::GET, path, Bytes::new(), left).await {
+                Err(error) if error.is_broken() && Instant::now() + PROBE_INTERVAL < deadline => {
+                    sleep(PROBE_INTERVAL).await;
+                }
+                response => return response.map(drop),
+            }
+        }
     }
 
     /// Sends a request and returns the response as soon as its head arrives, within `wait`. The

@@ -118,6 +118,35 @@ async fn closed_port_or_bad_address_is_unreachable() {
     }
 }
 
+/// A port that ends this many connections without an answer, and then closes.
+async fn exiting_port(connections: usize) -> String {
+    let listener = tokio::net::TcpListener::bind(ANY_LOOPBACK_PORT).await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        for _ in 0..connections {
+            drop(listener.accept().await.unwrap());
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn probe_of_an_exiting_peer_ends_in_a_refusal() {
+    let (_port, peers, alive) = pair();
+    peers.probe(&alive, "/range", TEST_TIMEOUT).await.unwrap();
+    let error = peers.probe(&exiting_port(5).await, "/range", TEST_TIMEOUT).await.unwrap_err();
+    let LinkError::Unreachable { source, .. } = error else { panic!("{error:?}") };
+    assert_eq!(source.kind(), std::io::ErrorKind::ConnectionRefused);
+}
+
+#[tokio::test]
+async fn probe_of_a_port_that_stays_open_proves_nothing() {
+    let (_port, peers, _) = pair();
+    let address = exiting_port(usize::MAX).await;
+    let error = peers.probe(&address, "/range", Duration::from_millis(50)).await.unwrap_err();
+    assert!(matches!(error, LinkError::Broken { .. } | LinkError::TimedOut { .. }), "{error:?}");
+}
+
 #[tokio::test]
 async fn silent_peer_times_out() {
     let (_port, peers, address) = pair();

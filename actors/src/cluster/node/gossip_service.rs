@@ -371,13 +371,7 @@ async fn probe(
             let incarnation = listing.incarnation();
             let member = listing.member;
             let path = operations::hello().path;
-            let hello = peers.request(
-                &member.address,
-                http::Method::GET,
-                &path,
-                Default::default(),
-                PROBE_TIMEOUT,
-            );
+            let hello = peers.probe(&member.address, &path, PROBE_TIMEOUT);
             let Err(LinkError::Unreachable { source, .. }) = hello.await else { return };
             // Only a refused connection proves an exit. Other errors may be on this node's side.
             if let (ErrorKind::ConnectionRefused, Some(id)) = (source.kind(), id) {

@@ -61,6 +61,14 @@ impl LinkError {
         }
     }
 
+    /// Whether the peer's host accepted the connection and then ended it.
+    pub(super) fn is_broken(&self) -> bool {
+        match self {
+            Self::Unreachable { source, .. } => source.kind() == io::ErrorKind::ConnectionReset,
+            _ => matches!(self, Self::Broken { .. }),
+        }
+    }
+
     pub(super) fn timed_out(address: &str, after: Duration) -> Self {
         Self::TimedOut { address: address.to_owned(), after }
     }
