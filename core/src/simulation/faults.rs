@@ -3,7 +3,7 @@
 
 use super::disk::Disk;
 use super::world::{SimulationEvent, World};
-use crate::cluster::{ClusterEvent, Incarnation};
+use crate::cluster::{ClusterEvent, Incarnation, StudyId};
 use crate::engine::Event;
 use crate::ids::{Digest, NodeId, SlotId, Timestamp};
 use crate::study::Phase;
@@ -162,14 +162,18 @@ impl World {
                 }
             }
             Fault::Cancelled => {
-                if let Some(study) = self.random_live_study()
-                    && let Some(creation) = self.creation_of(study)
-                {
-                    let name = creation.spec.name.clone();
-                    self.users.cancelled.push(name);
-                    self.send_user_request(study, Event::CancelRequested);
+                if let Some(study) = self.random_live_study() {
+                    self.cancel(study);
                 }
             }
+        }
+    }
+
+    fn cancel(&mut self, study: StudyId) {
+        if let Some(creation) = self.creation_of(study) {
+            let name = creation.spec.name.clone();
+            self.users.cancelled.push(name);
+            self.send_user_request(study, Event::CancelRequested);
         }
     }
 
@@ -178,6 +182,11 @@ impl World {
         for other in (0..self.machines.len()).filter(|other| *other != machine_index) {
             self.cut(machine_index, other, millis);
             self.cut(other, machine_index, millis);
+        }
+        let process = self.machines[machine_index].processes.values().next().copied();
+        if let Some((study, _)) = process.filter(|_| self.scenario.deletes_at_isolation) {
+            self.cancel(study);
+            self.schedule(millis / 2, SimulationEvent::FaultInjected(Fault::Deleted));
         }
     }
 

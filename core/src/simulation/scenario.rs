@@ -50,6 +50,8 @@ pub struct Scenario {
     pub corrupts_moves: bool,
     /// Whether all other nodes are killed when one is drained.
     pub kills_at_drains: bool,
+    /// Whether a study is cancelled and deleted when a node with one of its processes is isolated.
+    pub deletes_at_isolation: bool,
     /// Probability that a message is delivered twice.
     pub duplicates: f64,
     /// Probability that a message is lost although its session is open.
@@ -167,6 +169,7 @@ impl Scenario {
             turnover_millis: None,
             corrupts_moves: false,
             kills_at_drains: false,
+            deletes_at_isolation: false,
             duplicates: if fault_level < 0.15 { 0.0 } else { random.uniform() * 0.1 },
             losses: if fault_level < 0.4 { 0.0 } else { random.uniform() * 0.03 },
             look_millis: random.pick(&[250, 500, 1000]),

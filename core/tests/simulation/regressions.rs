@@ -96,7 +96,11 @@ fn a_trial_survives_four_losses_that_are_not_its_fault() {
 
 #[test]
 fn a_deleted_study_leaves_no_process() {
-    reach(DeletedWithProcess, FORMAT_6, &[89_224_967_525_978]);
+    reach(
+        DeletedWithProcess,
+        |seed| Scenario { deletes_at_isolation: true, ..FORMAT_6(seed) },
+        &[1_358],
+    );
 }
 
 #[test]
