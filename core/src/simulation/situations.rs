@@ -29,6 +29,7 @@ pub enum Situation {
     SurvivedFourLosses,
     Cleaned,
     Preempted,
+    DrainingWithReplicaOfBest,
 }
 
 use Situation::*;
@@ -60,6 +61,12 @@ impl World {
                     && healthy().filter(|it| it.disk.contains(&blob)).count() == 1
             })
         });
+        let has_replica_of_best = draining.is_some_and(|machine| {
+            self.catalog.studies().filter_map(|(_, it)| it.study.stored_best()).any(|best| {
+                machine.disk.contains(&best)
+                    && healthy().filter(|it| it.disk.contains(&best)).count() == 2
+            })
+        });
         self.note_all([
             (
                 DeposedLeaderReleased,
@@ -71,6 +78,7 @@ impl World {
             ),
             (DrainingAlone, draining.is_some() && healthy().count() == 1),
             (DrainingWithLastCopy, has_last_copy),
+            (DrainingWithReplicaOfBest, has_replica_of_best),
             (
                 LeaderWithoutQuorum,
                 2 * healthy().filter(|it| self.voters.contains(&it.id)).count() < self.voters.len(),

@@ -46,6 +46,11 @@ fn a_draining_node_stays_while_it_may_have_the_last_copy_of_a_partition() {
 }
 
 #[test]
+fn the_best_checkpoint_survives_a_drain_and_the_loss_of_its_other_holder() {
+    reach(DrainingWithReplicaOfBest, Scenario::draw, &[37_779_668_280_696]);
+}
+
+#[test]
 fn a_draining_node_stays_while_the_other_members_are_unreachable() {
     reach(
         DrainingAlone,

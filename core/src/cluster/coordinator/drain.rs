@@ -22,6 +22,8 @@ pub(super) struct Drains {
     review_at: Option<Timestamp>,
     /// The copies that have arrived or were verified during the current drains.
     verified: BTreeSet<(NodeId, Digest)>,
+    /// The nodes that were draining when the placements were last revised.
+    replanned: BTreeSet<NodeId>,
     awaits_last_units: bool,
 }
 
@@ -33,6 +35,17 @@ impl Drains {
     pub(super) fn node_left(&mut self, node: NodeId, was_draining: bool) {
         self.drained.extend(was_draining.then_some(node));
         self.handed_over_as_of.remove(&node);
+        self.replanned.remove(&node);
+    }
+
+    pub(super) fn placements_revised(&mut self, hosts: &Hosts) {
+        let draining = hosts.iter().filter(|(_, host)| host.draining);
+        self.replanned = draining.map(|(node, _)| node).collect();
+    }
+
+    /// Whether the placements already name the nodes that replace this draining one.
+    pub(super) fn is_replanned(&self, node: NodeId) -> bool {
+        self.replanned.contains(&node)
     }
 
     pub(super) fn copy_verified(&mut self, node: NodeId, blob: Digest) {
@@ -105,8 +118,8 @@ impl Coordinator {
         self.batches.is_durable(as_of)
     }
 
-    /// Whether a node is idle, and every needed blob on it also has a copy on a node that is not
-    /// draining.
+    /// Whether a node is idle, and every needed blob on it has a copy on a node that is not draining.
+    /// The blob must have all its replicas on such nodes, as far as they can take them.
     pub fn is_drained(&self, node: NodeId) -> bool {
         let Some(host) = self.hosts.get(node) else { return true };
         if self.is_shutting_down() {
@@ -121,17 +134,14 @@ impl Coordinator {
         let mut uploads = self.garbage.reserved.keys();
         self.is_idle(node)
             && !uploads.any(|blob| host.holds(blob) && self.is_only_on(node, blob))
-            && self
-                .studies
-                .all()
-                .all(|(_, study)| self.to_hand_over(host, node, study).next().is_none())
+            && self.studies.all().all(|(_, study)| self.to_hand_over(host, node, study).is_empty())
     }
 
     /// What a draining node has yet to hand over.
     pub(super) fn drain_obstacles(&self, node: NodeId) -> Vec<String> {
         let Some(host) = self.hosts.get(node) else { return Vec::new() };
         let obstacle = |study: &ManagedStudy| {
-            let blobs: Vec<Digest> = self.to_hand_over(host, node, study).collect();
+            let blobs = self.to_hand_over(host, node, study);
             let is_stuck = |blob: &Digest| {
                 let bytes = study.bytes_of_data(blob).unwrap_or(0);
                 self.is_only_on(node, blob)

@@ -1,5 +1,5 @@
-//! Keeps every study's blobs for as long as the study exists: hands over what only a draining node
-//! has, replaces the lost replicas of an ended study's data, and drops corrupt copies.
+//! Keeps every study's blobs for as long as the study exists: replaces the copies of a draining
+//! node, replaces the lost replicas of an ended study's data, and drops corrupt copies.
 //!
 //! The copies that a running study needs for its own progress are in [`super::replication`].
 
@@ -10,6 +10,11 @@ use crate::cluster::event_log::EventKind;
 use crate::cluster::record::StudyId;
 use crate::ids::{Digest, NodeId};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// How often a node must fail to take a further replica before a drain stops waiting for it. One
+/// failure may be the fault of a source that has just been lost.
+const REPLICA_ATTEMPTS: u32 = 3;
 
 impl Coordinator {
     pub(super) fn review_inventory_if_due(&mut self) {
@@ -19,10 +24,21 @@ impl Coordinator {
         }
     }
 
-    /// The blobs of a study that a draining node has yet to hand over. A copy of data or of an ended
+    /// The blobs of a study that a draining node has yet to hand over.
+    pub(super) fn to_hand_over(
+        &self,
+        host: &Host,
+        node: NodeId,
+        study: &ManagedStudy,
+    ) -> BTreeSet<Digest> {
+        let replicas = self.replicas_to_replace(host, study).map(|(_, blob)| blob);
+        self.without_staying_copy(host, node, study).chain(replicas).collect()
+    }
+
+    /// The blobs of a study that would leave with a draining node. A copy of data or of an ended
     /// study may have been unread for long, so it counts only once it is verified. An ended study's
     /// shards in place stay on their disk.
-    pub(super) fn to_hand_over<'a>(
+    fn without_staying_copy<'a>(
         &'a self,
         host: &'a Host,
         node: NodeId,
@@ -37,6 +53,53 @@ impl Coordinator {
             } else {
                 !self.staying_holders(blob).any(|other| self.drains.is_verified(other, *blob))
             }
+        })
+    }
+
+    /// The blobs of a study that would be short of replicas without a draining node, each with a
+    /// node that can take one. If the node left before they are copied, one fault could lose them.
+    fn replicas_to_replace<'a>(
+        &'a self,
+        host: &'a Host,
+        study: &'a ManagedStudy,
+    ) -> impl Iterator<Item = (NodeId, Digest)> + 'a {
+        let replicated = study.states_to_copy().into_iter().filter(|it| !it.only_hops);
+        let replicated: BTreeSet<Digest> =
+            replicated.map(|it| it.state).chain(study.replicated_blobs()).collect();
+        let is_kept_outside = study.engine().is_none() || study.manifest().is_cached();
+        let held = study.blobs().into_iter().filter(|blob| host.holds(blob));
+        held.filter_map(move |blob| {
+            if is_kept_outside && study.reads_in_place(&blob) {
+                return None;
+            }
+            let replicas = if replicated.contains(&blob) { 2 } else { 1 };
+            let replicas = replicas.max(self.replicas_of_data(&blob, study));
+            if !(1..replicas).contains(&self.staying_holders(&blob).count()) {
+                return None;
+            }
+            let bytes = study.bytes_of_data(&blob).unwrap_or(0);
+            let can_take = |node: NodeId, host: &Host| {
+                host.free_bytes > bytes && self.copies.failures(node, blob) < REPLICA_ATTEMPTS
+            };
+            Some((self.new_holder_for(&blob, study, can_take)?, blob))
+        })
+    }
+
+    /// How many copies a blob should have as data of a study. Copies beyond its placement would be
+    /// collected.
+    fn replicas_of_data(&self, blob: &Digest, study: &ManagedStudy) -> usize {
+        let replicas = self.replicas_of(study.manifest()) as usize;
+        let placed = study.holders_of(blob).map(Vec::len).max().unwrap_or(replicas);
+        if study.has_data(blob) { replicas.min(placed) } else { 0 }
+    }
+
+    /// Whether a staying node that has not failed to take a blob is about to get a copy.
+    fn is_copy_expected(&self, blob: &Digest) -> bool {
+        self.hosts.iter().any(|(node, host)| {
+            !host.draining
+                && !host.holds(blob)
+                && self.copies.is_pending(node, *blob)
+                && self.copies.failures(node, *blob) == 0
         })
     }
 
@@ -58,26 +121,30 @@ impl Coordinator {
             let mut blobs = Vec::new();
             for (node, host) in self.hosts.iter().filter(|(_, host)| host.draining) {
                 let is_placed = is_live && !self.capacities_for(study).is_empty();
-                for blob in self.to_hand_over(host, node, study) {
+                // The partitions of a running study move with their placement.
+                let moves = |blob: &Digest| is_placed && study.holders_of(blob).next().is_some();
+                for blob in self.without_staying_copy(host, node, study) {
                     let failures = |holder: &NodeId| self.copies.failures(*holder, blob);
                     match self.staying_holders(&blob).min_by_key(failures) {
                         Some(holder) => copies.push((holder, blob, id)),
-                        // The partitions of a running study move with their placement.
-                        None if is_placed && study.holders_of(&blob).next().is_some() => {}
+                        None if moves(&blob) => {}
                         None => blobs.push(blob),
+                    }
+                }
+                for (holder, blob) in self.replicas_to_replace(host, study) {
+                    let awaits_placement = moves(&blob) && !self.drains.is_replanned(node);
+                    if !awaits_placement && !self.is_copy_expected(&blob) {
+                        copies.push((holder, blob, id));
                     }
                 }
             }
             if is_settled && !is_live && !study.manifest().is_in_place() {
-                let replicas = self.replicas_of(study.manifest()) as usize;
-                // Its placement no longer changes, and copies beyond it would be collected.
                 let lacks_copy = |blob: &&Digest| {
-                    let placed = study.holders_of(blob).map(Vec::len).max().unwrap_or(replicas);
-                    (1..replicas.min(placed)).contains(&self.copies_of(blob))
+                    (1..self.replicas_of_data(blob, study)).contains(&self.copies_of(blob))
                 };
                 blobs.extend(study.data().filter(lacks_copy));
             }
-            let request = |blob| Some((self.new_holder_for(&blob, study)?, blob, id));
+            let request = |blob| Some((self.new_holder_for(&blob, study, |_, _| true)?, blob, id));
             copies.extend(blobs.into_iter().filter_map(request));
         }
         for (node, blob, study) in copies {
@@ -91,7 +158,12 @@ impl Coordinator {
 
     /// The node for another copy of a blob. The choice is stable, so a repeated review starts no
     /// second transfer, and it spreads the blobs over equally suitable nodes.
-    fn new_holder_for(&self, blob: &Digest, study: &ManagedStudy) -> Option<NodeId> {
+    fn new_holder_for(
+        &self,
+        blob: &Digest,
+        study: &ManagedStudy,
+        can_take: impl Fn(NodeId, &Host) -> bool,
+    ) -> Option<NodeId> {
         let spec = &study.study().creation.spec;
         let bytes = study.bytes_of_data(blob).unwrap_or(0);
         let rank = |(node, host): &(NodeId, &Host)| {
@@ -102,7 +174,10 @@ impl Coordinator {
             (self.copies.failures(*node, *blob), Reverse(merits), spread)
         };
         let candidates = self.hosts.iter().filter(|(_, host)| !host.draining && !host.holds(blob));
-        candidates.min_by_key(rank).map(|(node, _)| node)
+        candidates
+            .filter(|(node, host)| can_take(*node, host))
+            .min_by_key(rank)
+            .map(|(node, _)| node)
     }
 
     /// Tells the engines that count on a node's copy of a checkpoint that it is gone.

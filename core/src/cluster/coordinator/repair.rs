@@ -107,6 +107,7 @@ impl Coordinator {
                 moved.push(id);
             }
         }
+        self.drains.placements_revised(&self.hosts);
         for id in moved {
             let study =
                 self.studies.get(id).map(|managed| managed.study().creation.spec.name.clone());

@@ -182,6 +182,12 @@ impl Replication {
         self.in_flight.keys().map(|(_, blob)| blob).chain(queued)
     }
 
+    /// Whether a blob is being copied to a node, or waits for its turn.
+    pub(super) fn is_pending(&self, node: NodeId, blob: Digest) -> bool {
+        self.in_flight.contains(&(node, blob))
+            || self.queues.get(&node).is_some_and(|queue| queue.priority_of.contains_key(&blob))
+    }
+
     /// The next timeout, retry or full scan.
     pub(super) fn next_deadline(&self) -> Option<Timestamp> {
         let next = [self.in_flight.next(), self.failed.next(), self.next_review_at];

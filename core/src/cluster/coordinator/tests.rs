@@ -3,6 +3,7 @@
 mod best_copies;
 mod causes;
 mod classes;
+mod drain;
 mod event_log;
 mod inventory;
 mod regressions;
