@@ -73,7 +73,8 @@ impl Engine {
         {
             return true;
         }
-        if self.needs_witness(trial) || failed.iter().all(|node| health.is_broken(*node)) {
+        if self.needs_witness(trial) || failed.iter().all(|node| health.is_broken_for(*node, unit))
+        {
             return false;
         }
         // After an election or a submission, the other holders may not have reported yet.

@@ -81,6 +81,39 @@ fn an_error_repeated_on_a_working_node_is_charged_to_the_trial() {
     assert_eq!(quarantined(&leader), []);
 }
 
+/// Node 1 alone has the data, and fails in every validation. Returns the ends of two trials after an hour.
+fn with_a_node_that_cannot_validate(fails: fn(Unit) -> bool) -> Vec<Option<TrialEnd>> {
+    let (mut leader, attempts) =
+        Leader::with_nodes(creation(2, 4, 1), [offer(1, [0]), offer(1, [])]);
+    let mut running: VecDeque<UnitAttempt> = attempts.into();
+    for _ in 0..360 {
+        while let Some(attempt) = running.pop_front() {
+            let is_failure = match attempt.unit.step {
+                UnitStep::Validate => attempt.slot.node == NodeId(1),
+                _ => fails(attempt.unit),
+            };
+            running.extend(match is_failure {
+                true => leader.settle(Event::UnitFailed(attempt, error())),
+                false => leader.complete(attempt, 1.0),
+            });
+        }
+        running.extend(leader.wait(10_000).settle(Event::Ticked));
+    }
+    assert_eq!(quarantined(&leader), [NodeId(1)]);
+    leader.engine.study().trials.iter().map(|trial| trial.end.clone()).collect()
+}
+
+#[test]
+fn a_node_that_trains_but_cannot_validate_is_not_blamed_for_a_failure_in_training() {
+    let ends = with_a_node_that_cannot_validate(|unit| unit.trial.0 == 1 && unit.epoch.0 == 4);
+    assert_eq!(ends, [Some(TrialEnd::Completed), Some(TrialEnd::Failed(error()))]);
+}
+
+#[test]
+fn a_quarantined_node_fails_no_trial_in_an_epoch_that_it_has_not_trained_since() {
+    assert_eq!(with_a_node_that_cannot_validate(|unit| unit.epoch.0 == 4), [None, None]);
+}
+
 /// Runs a 3 × 20 grid in which the trials selected by `fails` fail.
 fn grid_with(fails: impl Fn(TrialId) -> bool, sampler: SamplerKind) -> Leader {
     let mut study = creation(60, 1, 1);

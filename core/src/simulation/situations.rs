@@ -5,7 +5,7 @@ use super::SimulationStats;
 use super::world::World;
 use crate::cluster::{ClusterRecord, Incarnation, LeaderMessage};
 use crate::ids::Term;
-use crate::record::Record;
+use crate::record::{Record, TrialEnd};
 use crate::study::Phase;
 
 /// A situation that has once shown a bug.
@@ -30,6 +30,7 @@ pub enum Situation {
     Cleaned,
     Preempted,
     DrainingWithReplicaOfBest,
+    FailedOnQuarantinedNode,
 }
 
 use Situation::*;
@@ -116,6 +117,13 @@ impl World {
                 (Cleaned, true)
             }
             Record::TrialSteered { .. } => (SteeredAfterEviction, !self.evicted.is_empty()),
+            Record::TrialEnded { trial, end: TrialEnd::Failed(_) }
+                if let Some((_, nodes)) =
+                    study.trial(*trial).and_then(|it| it.failed_on.as_ref())
+                    && nodes.iter().all(|node| study.health.is_quarantined(*node)) =>
+            {
+                (FailedOnQuarantinedNode, true)
+            }
             Record::TrialEnded { trial, .. } => {
                 (EndedWithTwoProcesses, processes().filter(|it| **it == (id, *trial)).count() > 1)
             }

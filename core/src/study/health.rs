@@ -29,6 +29,14 @@ struct NodeError {
     /// The same unit has since succeeded on another node.
     confirmed: bool,
     is_nan_or_timeout: bool,
+    /// The latest epoch in which the node has since trained, if this error was in a validation, and
+    /// the other way round.
+    other_step_done: Option<Epoch>,
+}
+
+/// Whether both units train, or both validate.
+fn is_same_kind(a: Unit, b: Unit) -> bool {
+    (a.step == UnitStep::Validate) == (b.step == UnitStep::Validate)
 }
 
 /// The NaNs and timeouts that a node was believed about, since it last got that far.
@@ -72,11 +80,21 @@ impl Health {
     }
 
     /// Whether successes on other nodes have confirmed that its errors are its own fault.
-    pub(crate) fn is_broken(&self, node: NodeId) -> bool {
+    fn is_broken(&self, node: NodeId) -> bool {
         let errors = self.errors.get(&node).into_iter().flatten();
         let mut confirmed = errors.filter(|error| error.confirmed);
         confirmed.clone().count() >= CONFIRMED_MIN
             || confirmed.any(|error| !self.has_done(node, error.unit))
+    }
+
+    /// Whether the node is broken in a way that explains a failure of this unit. A node that fails
+    /// only to validate, and has trained since, is not to blame for a failure in training.
+    pub(crate) fn is_broken_for(&self, node: NodeId, unit: Unit) -> bool {
+        let errors = self.errors.get(&node).into_iter().flatten();
+        let mut confirmed = errors.filter(|error| error.confirmed);
+        self.is_broken(node)
+            && (confirmed.clone().any(|error| is_same_kind(error.unit, unit))
+                || confirmed.all(|error| error.other_step_done < Some(unit.epoch)))
     }
 
     /// Whether the node has an error that is not explained yet.
@@ -166,7 +184,13 @@ impl Health {
         }
         let message = failure.to_string();
         let is_nan_or_timeout = failure.is_nan_or_timeout();
-        errors.push(NodeError { unit, message, confirmed: false, is_nan_or_timeout });
+        errors.push(NodeError {
+            unit,
+            message,
+            confirmed: false,
+            is_nan_or_timeout,
+            other_step_done: None,
+        });
     }
 
     /// `node` has finished `unit`. A program that keeps its slot may fail only late, so only an epoch
@@ -177,11 +201,12 @@ impl Health {
         let latest = latest_epochs.entry(node).or_insert(unit.epoch);
         *latest = unit.epoch.max(*latest);
         let reached = if keeps_slots { unit.epoch } else { Epoch(u32::MAX) };
-        let is_cleared = |failed: &Unit| {
-            (failed.step == UnitStep::Validate) == validates && failed.epoch <= reached
-        };
+        let is_cleared = |failed: &Unit| is_same_kind(*failed, unit) && failed.epoch <= reached;
         self.retain(|error_node, error| {
             error.confirmed |= error_node != node && error.unit == unit;
+            if error_node == node && !is_same_kind(error.unit, unit) {
+                error.other_step_done = error.other_step_done.max(Some(unit.epoch));
+            }
             !(error_node == node && is_cleared(&error.unit))
         });
         if let Some(streak) = self.streaks.get_mut(&node) {

@@ -100,6 +100,11 @@ fn a_trial_survives_four_losses_that_are_not_its_fault() {
 }
 
 #[test]
+fn a_trial_may_diverge_on_the_only_holder_of_its_data_while_that_node_is_quarantined() {
+    reach(FailedOnQuarantinedNode, Scenario::draw, &[1_755_704_100_955]);
+}
+
+#[test]
 fn a_deleted_study_leaves_no_process() {
     reach(
         DeletedWithProcess,
