@@ -36,8 +36,8 @@ impl Coordinator {
     }
 
     /// The blobs of a study that would leave with a draining node. A copy of data or of an ended
-    /// study may have been unread for long, so it counts only once it is verified. An ended study's
-    /// shards in place stay on their disk.
+    /// study may have been unread for long, so it counts only once it is verified. The only copy of an
+    /// ended study's shard in place stays on its disk.
     fn without_staying_copy<'a>(
         &'a self,
         host: &'a Host,
@@ -66,10 +66,9 @@ impl Coordinator {
         let replicated = study.states_to_copy().into_iter().filter(|it| !it.only_hops);
         let replicated: BTreeSet<Digest> =
             replicated.map(|it| it.state).chain(study.replicated_blobs()).collect();
-        let is_kept_outside = study.engine().is_none() || study.manifest().is_cached();
         let held = study.blobs().into_iter().filter(|blob| host.holds(blob));
         held.filter_map(move |blob| {
-            if is_kept_outside && study.reads_in_place(&blob) {
+            if study.manifest().is_cached() && study.reads_in_place(&blob) {
                 return None;
             }
             let replicas = if replicated.contains(&blob) { 2 } else { 1 };

@@ -109,6 +109,24 @@ fn shards_in_place_get_the_replicas_of_the_cluster_unless_the_study_sets_its_own
 }
 
 #[test]
+fn a_drain_keeps_the_replicas_of_shards_in_place() {
+    for has_ended in [false, true] {
+        let (mut cluster, _) = world_with_shards(Some(2));
+        if has_ended {
+            cluster.finish();
+        }
+        cluster.send(ClusterEvent::NodeDraining(NodeId(1)));
+        while !cluster.coordinator.is_drained(NodeId(1)) {
+            assert!(cluster.now < 600_000);
+            cluster.step();
+            cluster.send(ClusterEvent::Ticked);
+        }
+        cluster.kill(NodeId(1));
+        assert_eq!(cluster.copies_per_partition(), [2; PARTITIONS], "ended: {has_ended}");
+    }
+}
+
+#[test]
 fn a_stored_study_with_one_copy_gets_its_replicas_from_the_next_leader() {
     let (mut cluster, study) = world_with_shards(None);
     let placement: Placement = (1..=3).map(|node| vec![NodeId(node)]).collect();
