@@ -2,7 +2,7 @@
 //! node leaves, and removes what is left of deleted studies.
 //!
 //! A node copies its own logs, and its copies of those of nodes that are gone, to the leader. The
-//! leader copies them to one other node.
+//! leader copies them to one other node. A node that leaves copies all its logs to two nodes.
 
 use super::{LogId, LogOrigin, LogStore};
 use crate::cluster::operations::{self, Body, Request};
@@ -95,6 +95,7 @@ impl LogShipper {
     }
 
     /// Tries the leader first, which is the archive or writes the mirror, and then the current target.
+    /// A node that leaves also tries for a second copy, to replace its own.
     /// Succeeds if there is no candidate, as when the whole cluster shuts down.
     async fn ship_to_any(&mut self, with_copies: bool) -> Result<(), String> {
         let mut candidates = self.executors.directory.all();
@@ -122,14 +123,18 @@ impl LogShipper {
             // It is leaving too, and may have gone.
             let _ = self.ship_to(&leader, false).await;
         }
-        let mut outcome = Ok(());
+        let wanted = if with_copies { 2 } else { 1 };
+        let (mut copies, mut failure) = (0, None);
         for candidate in candidates {
-            outcome = self.ship_to(&candidate, with_copies).await;
-            if outcome.is_ok() {
+            match self.ship_to(&candidate, with_copies).await {
+                Ok(()) => copies += 1,
+                Err(error) => failure = Some(error),
+            }
+            if copies == wanted {
                 break;
             }
         }
-        outcome
+        failure.filter(|_| copies == 0).map_or(Ok(()), Err)
     }
 
     async fn ship_to(&mut self, target: &DirectoryEntry, with_copies: bool) -> Result<(), String> {

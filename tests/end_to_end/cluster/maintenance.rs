@@ -4,6 +4,7 @@
 use super::harness::{Cluster, ClusterLayout};
 use super::heterogeneous::{for_programs, three_nodes};
 use super::waiting::{DEADLINE, ensure, poll_until};
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -62,6 +63,19 @@ fn drained_nodes_hand_over_the_checkpoints_code_and_logs_of_an_ended_study() {
 }
 
 #[test]
+fn a_drained_node_leaves_its_logs_on_two_nodes() {
+    let mut cluster = ended_on_two_trainers();
+    cluster.run_ok(&["drain", "node2"]);
+    assert_eq!(cluster.await_exit("node2"), Some(0));
+    // The leader would make the second copy only later.
+    cluster.kill("node1");
+    let logs = files_under(cluster.node("node3").data().join("logs"));
+    let complete = logs.iter().filter(|path| fs::read_to_string(path).unwrap().contains("loss: "));
+    let trials: BTreeSet<_> = complete.filter_map(|path| path.file_name()).collect();
+    assert_eq!(trials.len(), 4, "{logs:?}");
+}
+
+#[test]
 fn dead_nodes_do_not_block_an_exclusion_and_may_have_a_checkpoint_until_they_are_removed() {
     let mut cluster = ended_on_two_trainers();
     let hashes = cluster.run_ok(&["hashes", "script"]);
@@ -94,7 +108,7 @@ fn logs_survive_killed_trainers_and_a_delete_reaches_nodes_that_were_down() {
         let copies = files_under(cluster.node("node1").data().join("logs"));
         let complete = |path: &&PathBuf| fs::read_to_string(path).unwrap().contains("loss: ");
         let trials = copies.iter().filter(complete).filter_map(|path| path.file_name());
-        let trials: std::collections::BTreeSet<_> = trials.collect();
+        let trials: BTreeSet<_> = trials.collect();
         ensure(trials.len() == 4, || format!("{copies:?}"))
     });
     cluster.kill("node2");
