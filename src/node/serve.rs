@@ -159,6 +159,11 @@ async fn run(
     }
     if handed_over {
         print_status(&format!("{name} has handed over and leaves\n"));
+    } else if !config.archive {
+        let folder = node.folder().display();
+        print_status(&format!(
+            "{name} leaves before it has handed over; keep its folder {folder}, or start it again and run `wallaby drain {name}`\n"
+        ));
     }
     tokio::select! {
         () = node.stop() => Ok(Code::Done),

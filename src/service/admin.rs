@@ -112,7 +112,9 @@ impl Service {
             self.warn(warning);
         }
         block_on(client.call(operations::drain_node(node)))?;
-        Ok(Ack::new(format!("{node} takes no more units, and leaves after its running ones")))
+        Ok(Ack::new(format!(
+            "{node} takes no more units, and exits once its running units have ended and other nodes have its files"
+        )))
     }
 
     /// Waits until the change has taken effect, and returns the members.

@@ -319,7 +319,7 @@ impl ClusterNode {
         }
     }
 
-    /// Drains the node: running units finish, and blobs that only it holds are replicated. Returns
+    /// Drains the node: running units finish, and its blobs are copied to other nodes. Returns
     /// whether that completed. Gives up after `limit`, or if there is no leader.
     pub async fn hand_over(&mut self, limit: Duration) -> bool {
         // A supervisor that has ended has nothing to hand over.

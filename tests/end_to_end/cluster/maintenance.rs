@@ -4,6 +4,7 @@
 use super::harness::{Cluster, ClusterLayout};
 use super::heterogeneous::{for_programs, three_nodes};
 use super::waiting::{DEADLINE, ensure, poll_until};
+use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -73,6 +74,16 @@ fn a_drained_node_leaves_its_logs_on_two_nodes() {
     let complete = logs.iter().filter(|path| fs::read_to_string(path).unwrap().contains("loss: "));
     let trials: BTreeSet<_> = complete.filter_map(|path| path.file_name()).collect();
     assert_eq!(trials.len(), 4, "{logs:?}");
+}
+
+#[test]
+fn a_node_whose_handover_is_cut_short_says_that_its_folder_is_needed() {
+    let mut cluster = ended_on_two_trainers();
+    cluster.kill("node1");
+    cluster.node("node2").signal(Signal::TERM);
+    assert_eq!(cluster.await_exit("node2"), Some(0));
+    let log = cluster.node("node2").full_log();
+    assert!(log.contains("leaves before it has handed over; keep its folder"), "{log}");
 }
 
 #[test]

@@ -159,8 +159,10 @@ impl Coordinator {
                 }
                 false => "",
             };
-            (count > 0)
-                .then(|| format!("stays until it has handed over {count} files of {name}{advice}"))
+            let files = if count == 1 { "file" } else { "files" };
+            (count > 0).then(|| {
+                format!("stays until it has handed over {count} {files} of {name}{advice}")
+            })
         };
         self.studies.all().filter_map(|(_, study)| obstacle(study)).collect()
     }

@@ -264,7 +264,8 @@ impl Coordinator {
                     return;
                 }
                 self.event_recorder.present.remove(node);
-                if self.hosts.get(*node).is_some_and(|host| host.draining) {
+                if self.hosts.get(*node).is_some_and(|host| host.draining) && self.is_drained(*node)
+                {
                     *why = LeaveReason::Drained;
                 }
             }

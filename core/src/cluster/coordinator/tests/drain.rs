@@ -1,6 +1,7 @@
 //! Tests that a drain leaves every blob with its replicas, and that it ends if no node can take them.
 
 use super::*;
+use crate::cluster::event_log::{EventKind, LeaveReason};
 
 const OLD: NodeId = NodeId(1);
 const NEW: NodeId = NodeId(3);
@@ -112,5 +113,20 @@ fn a_shutdown_of_all_nodes_waits_for_no_replica() {
         cluster.join(NEW);
         (1..=3).for_each(|id| cluster.send(ClusterEvent::NodeDraining(NodeId(id))));
         assert!((1..=3).all(|id| cluster.coordinator.may_leave(NodeId(id))));
+    }
+}
+
+#[test]
+fn a_node_that_exits_before_its_copies_are_made_is_not_logged_as_drained() {
+    for (is_far, expected) in [(false, LeaveReason::Drained), (true, LeaveReason::Ended)] {
+        let (mut cluster, ..) = replicated_study(true);
+        cluster.nodes.entry(NEW).or_default().is_far = is_far;
+        cluster.join(NEW);
+        cluster.send(ClusterEvent::NodeDraining(OLD));
+        wait(&mut cluster, 2);
+        let left = |why| EventKind::NodeLeft { node: OLD, boot: 1, name: "node1".to_owned(), why };
+        cluster.send(ClusterEvent::Happened(left(LeaveReason::Ended), None));
+        let mut events = cluster.catalog.event_log().entries_from(0);
+        assert!(events.any(|entry| entry.what == left(expected)), "{expected:?}");
     }
 }
