@@ -25,10 +25,6 @@ use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, Role};
 pub(crate) const LEADERLESS: &str =
     "no leader: nothing is recorded until a quorum of the voters is up\n";
 
-/// What nodes without a cluster wait for.
-pub(crate) const TOO_FEW_NODES: &str = "the nodes that respond have no cluster yet: they restore the \
-    mirror, or start an empty cluster, once as many run as cluster.voters";
-
 /// Whether these nodes have a live leader, and most of their voters are up.
 pub(crate) fn has_quorum(nodes: &[NodeInfo]) -> bool {
     let voters = || nodes.iter().filter(|node| matches!(node.role, Role::Leader | Role::Voter));

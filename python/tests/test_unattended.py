@@ -68,6 +68,16 @@ class Fleet(Spot):
         self.start_fleet(5)
         self.assertIn("no recovery is needed", self.refusal("recover", "--from-mirror"))
         self.destroy(self.named("voter"))
+        self.recover_as_status_advises()
+
+    def test_status_names_that_command_if_only_trainers_survive(self):
+        self.start_fleet(4)
+        self.destroy(self.named("leader", "voter"))
+        self.add_nodes(2)
+        self.wait_for(lambda: "no voter responds" in str(self.call("status")), interval=1)
+        self.recover_as_status_advises()
+
+    def recover_as_status_advises(self):
         advice = self.wait_for(lambda: re.search("`wallaby (recover .*?)`", str(self.call("status"))), interval=1)
         self.assertFalse((self.root / "mirror/replaced").exists())
         self.wallaby(*shlex.split(advice[1]))

@@ -4,9 +4,7 @@ use super::{CommandResult, acknowledge, connect, report, show};
 use crate::api::requests::BackupRequest;
 use crate::cluster::client::forget_cluster;
 use crate::cluster::config::{ClusterConfig, ConfigFlags, ConfigOverrides, NodeConfig};
-use crate::cluster::{
-    Client, ClusterArgs, ClusterError, TOO_FEW_NODES, backup, block_on, has_quorum,
-};
+use crate::cluster::{Client, ClusterArgs, ClusterError, backup, block_on, has_quorum};
 use crate::error::{Code, Error};
 use crate::format::timestamp;
 use clap::Args;
@@ -193,6 +191,10 @@ pub(super) fn recover(args: &RecoverArgs) -> CommandResult {
     }
     Ok(Code::Done)
 }
+
+/// What nodes without a cluster wait for.
+const TOO_FEW_NODES: &str = "the nodes that respond have no cluster yet: they restore the \
+    mirror, or start an empty cluster, once as many run as cluster.voters";
 
 fn recover_from_mirror(args: &LocalNodeArgs) -> CommandResult {
     let overrides = ConfigOverrides::from_environment(&args.settings);

@@ -3,7 +3,7 @@
 use super::nodes::problem_lines;
 use super::{CommandResult, connect, report, show};
 use crate::api::responses::Running;
-use crate::cluster::{ClusterArgs, LEADERLESS, TOO_FEW_NODES, has_quorum};
+use crate::cluster::{ClusterArgs, LEADERLESS, has_quorum};
 use crate::error::folder::shell_word;
 use crate::error::{ClusterError, Code, Error};
 use crate::format::table::aligned;
@@ -41,19 +41,23 @@ pub(super) struct StatusArgs {
     json: bool,
 }
 
+const NO_VOTER: &str = "no voter responds. If all nodes are new, they restore the mirror, or start \
+    an empty cluster, once as many run as cluster.voters. If one has kept its data folder, they \
+    wait for the earlier voters\n";
+
 /// The command that recovers a cluster with a mirror, if its nodes respond and have no quorum.
 fn recovery_advice(service: &Service, cluster: &ClusterArgs) -> Option<String> {
     let mirror = cluster.config().ok()??.mirror?;
     let nodes = service.nodes().ok().filter(|nodes| !has_quorum(nodes))?;
-    if !nodes.iter().any(|node| matches!(node.role, Role::Leader | Role::Voter)) {
-        return Some(TOO_FEW_NODES.to_owned());
-    }
+    // A node that has kept its data folder looks like a new one, unless it votes.
+    let has_voter = nodes.iter().any(|node| matches!(node.role, Role::Leader | Role::Voter));
+    let without_voters = if has_voter { "" } else { NO_VOTER };
     let config = cluster.path().map(|path| format!(" --config {}", shell_word(path)));
     let command = format!("wallaby recover --from-mirror{}", config.unwrap_or_default());
     Some(format!(
-        "if the missing voters do not return, `{command}` continues from {mirror}; with \
-         cluster.recover_after, the nodes do that by themselves. Either needs as many live nodes as \
-         cluster.voters"
+        "{without_voters}if the missing voters do not return, `{command}` continues from {mirror}; \
+         with cluster.recover_after, the nodes do that by themselves. Either needs as many live \
+         nodes as cluster.voters"
     ))
 }
 
