@@ -298,7 +298,10 @@ impl TrackedMember {
         let Some(mut values) = observation.values else { return false };
         self.leaving = values.get(STATE_KEY).is_some_and(|state| state == LEFT);
         let address = values.remove(ADDRESS_KEY).unwrap_or_else(|| self.member.address.clone());
-        let same = values == self.member.values && address == self.member.address;
+        // Leaving is a change of its own.
+        let is_ordinary = |(key, value): &(&String, &String)| *key != STATE_KEY || *value != LEFT;
+        let known = self.member.values.iter().filter(is_ordinary);
+        let same = values.iter().filter(is_ordinary).eq(known) && address == self.member.address;
         self.member.values = values;
         self.member.address = address;
         !same
@@ -316,6 +319,9 @@ impl TrackedMember {
         let has_new_heartbeat = observation.heartbeat > self.heartbeat;
         let values_changed = self.absorb(observation);
         if self.leaving {
+            if values_changed && !matches!(self.state, MemberState::Left { .. }) {
+                changes.push(MembershipChange::Updated(self.member.clone()));
+            }
             return self.leave(now, changes);
         }
         let name = self.member.name.clone();

@@ -112,6 +112,15 @@ fn explicit_leave_is_immediate_and_permanent() {
 }
 
 #[test]
+fn values_that_arrive_with_a_leave_are_reported_before_it() {
+    let mut fixture = Fixture::new();
+    fixture.at(0, &[alive("a", 5)]);
+    let last = [("done", "yes"), (STATE_KEY, LEFT)];
+    let updated = MembershipChange::Updated(member("a", 5, &last));
+    assert_eq!(fixture.at(10, &[observed("a", 5, true, &last)]), [updated, left("a", 5)]);
+}
+
+#[test]
 fn other_states_than_left_mean_nothing() {
     let mut fixture = Fixture::new();
     fixture.at(0, &[alive("a", 5)]);
