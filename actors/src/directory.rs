@@ -66,6 +66,8 @@ pub(crate) mod keys {
     pub(crate) const BYTES: &str = "bytes";
     pub(crate) const FREE_BYTES: &str = "free_bytes";
     pub(crate) const STANDING: &str = "standing";
+    /// Present once its drain is complete.
+    pub(crate) const HANDED_OVER: &str = "handed_over";
     /// The comma-separated ids of the live nodes whose TCP ports it cannot reach.
     pub(crate) const NO_TCP_TO: &str = "no_tcp_to";
     pub(crate) const NO_UDP_FROM: &str = view::NO_UDP_FROM_KEY;
@@ -116,6 +118,10 @@ impl DirectoryEntry {
 
     pub(crate) fn is_draining(&self) -> bool {
         self.value(keys::STANDING) == Some("draining")
+    }
+
+    pub(crate) fn has_handed_over(&self) -> bool {
+        self.value(keys::HANDED_OVER).is_some()
     }
 
     /// What it gossips about its links.

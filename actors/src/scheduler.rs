@@ -8,7 +8,7 @@ pub(crate) use requests::{HeldBlob, LeaderRequest, ReplicaDeficit, Submitted};
 
 use crate::clock::Clock;
 use crate::debug_log::DebugLog;
-use crate::directory::Directory;
+use crate::directory::{Directory, NodeLiveness};
 use crate::history::History;
 use crate::origins;
 use crate::transport::MessageTransport;
@@ -286,15 +286,21 @@ impl SchedulerState {
             let incarnation = listing.incarnation();
             let session = self.transport.is_reachable(&incarnation);
             self.log.peer_state(node, &incarnation, listing.liveness, session);
+            if listing.liveness == NodeLiveness::Left && listing.has_handed_over() {
+                self.leader.handed_over(now, node, &incarnation);
+            }
             self.leader.observe_node(now, node, &incarnation, listing.liveness, session);
         }
     }
 
     fn process_gone(&mut self, now: Timestamp, incarnation: &Incarnation) {
-        if let Some(node) =
-            self.directory.by_incarnation(incarnation).and_then(|listing| listing.id())
+        if let Some(listing) = self.directory.by_incarnation(incarnation)
+            && let Some(node) = listing.id()
         {
             self.log.process_ended(incarnation);
+            if listing.has_handed_over() {
+                self.leader.handed_over(now, node, incarnation);
+            }
             self.leader.process_ended(now, node, incarnation);
         }
     }

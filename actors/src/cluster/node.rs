@@ -349,7 +349,10 @@ impl ClusterNode {
         tokio::select! {
             Some(error) = self.failed.recv() => Err(error),
             end = self.exit_cause.wait_for_stop(self.activity.clone()) => match end {
-                StopReason::Dismissed => Ok(()),
+                StopReason::Dismissed => {
+                    self.gossiping.set(keys::HANDED_OVER, keys::YES.to_owned());
+                    Ok(())
+                }
                 StopReason::TooManyHungUnits => Err(ClusterNodeError::TooManyHungUnits),
                 StopReason::Broken(why) => {
                     // Actors crash when the journal fails.

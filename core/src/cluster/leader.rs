@@ -197,6 +197,16 @@ impl Leader {
         }
     }
 
+    /// Logs a node that has left as drained, because it has announced a complete handover. Must be
+    /// called before its end is reported.
+    ///
+    /// A leader cannot infer this: the node copies its logs last, and may outlast the leader's term.
+    pub fn handed_over(&mut self, now: Timestamp, node: NodeId, incarnation: &Incarnation) {
+        if self.coordinator.is_logged_as_present(node) {
+            self.log_departure(now, node, incarnation, LeaveReason::Drained);
+        }
+    }
+
     /// Starts draining a node. Returns false if the node is unknown.
     pub fn drain(&mut self, now: Timestamp, node: NodeId) -> bool {
         let known = self.reachability.incarnation(node).is_some();
@@ -217,11 +227,13 @@ impl Leader {
     ) {
         self.partial_reports.remove(incarnation);
         self.purposes.retain(|(holder, _), _| *holder != node);
-        let name = incarnation.name.to_string();
-        let boot = incarnation.boot;
-        let gone = EventKind::NodeLeft { node, boot, name, why: reason };
+        self.log_departure(now, node, incarnation, reason);
+        self.handle(now, ClusterEvent::NodeLeft { node, boot: incarnation.boot });
+    }
+
+    fn log_departure(&mut self, now: Timestamp, node: NodeId, of: &Incarnation, why: LeaveReason) {
+        let gone = EventKind::NodeLeft { node, boot: of.boot, name: of.name.to_string(), why };
         self.handle(now, ClusterEvent::Happened(gone, None));
-        self.handle(now, ClusterEvent::NodeLeft { node, boot });
     }
 
     /// Handles a node's message to the leader of `term`.

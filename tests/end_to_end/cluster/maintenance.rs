@@ -77,6 +77,24 @@ fn a_drained_node_leaves_its_logs_on_two_nodes() {
 }
 
 #[test]
+fn the_event_log_lists_a_drained_leader_and_a_drained_trainer_as_drained() {
+    let mut cluster = ClusterLayout { nodes: 5, ..ClusterLayout::voters(3, "") }.set_up();
+    cluster.start_all();
+    poll_until("the leader knows all nodes", DEADLINE, || {
+        let events = cluster.run_ok(&["events"]);
+        ensure(events.matches("has joined").count() >= 5, || events.clone())
+    });
+    for name in ["node5".to_owned(), cluster.leader()] {
+        cluster.run_ok(&["drain", &name]);
+        assert_eq!(cluster.await_exit(&name), Some(0));
+        poll_until("its departure is logged", DEADLINE, || {
+            let events = cluster.run_ok(&["events"]);
+            ensure(events.contains(&format!("{name} was drained")), || events.clone())
+        });
+    }
+}
+
+#[test]
 fn a_node_whose_handover_is_cut_short_says_that_its_folder_is_needed() {
     let mut cluster = ended_on_two_trainers();
     cluster.kill("node1");

@@ -242,9 +242,14 @@ impl Coordinator {
         }
     }
 
+    /// Whether the event log has this node as joined, and not yet as gone.
+    pub(in crate::cluster) fn is_logged_as_present(&self, node: NodeId) -> bool {
+        self.event_recorder.present.contains_key(&node)
+    }
+
     /// Logs an event, unless it is a duplicate or rate-limited.
-    pub(super) fn log_event(&mut self, mut event: EventKind, by: Option<Author>) {
-        match &mut event {
+    pub(super) fn log_event(&mut self, event: EventKind, by: Option<Author>) {
+        match &event {
             EventKind::NodeJoined { node, boot: incarnation, name } => {
                 let here = (*incarnation, name.clone());
                 if self.event_recorder.present.get(node) == Some(&here) {
@@ -254,7 +259,7 @@ impl Coordinator {
                 self.log_silent_nodes(|other, own| other != *node && own == name);
                 self.event_recorder.present.insert(*node, here);
             }
-            EventKind::NodeLeft { node, boot: incarnation, why, .. } => {
+            EventKind::NodeLeft { node, boot: incarnation, .. } => {
                 if self
                     .event_recorder
                     .present
@@ -264,10 +269,6 @@ impl Coordinator {
                     return;
                 }
                 self.event_recorder.present.remove(node);
-                if self.hosts.get(*node).is_some_and(|host| host.draining) && self.is_drained(*node)
-                {
-                    *why = LeaveReason::Drained;
-                }
             }
             _ => {}
         }

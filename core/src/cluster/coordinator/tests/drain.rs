@@ -117,16 +117,20 @@ fn a_shutdown_of_all_nodes_waits_for_no_replica() {
 }
 
 #[test]
-fn a_node_that_exits_before_its_copies_are_made_is_not_logged_as_drained() {
-    for (is_far, expected) in [(false, LeaveReason::Drained), (true, LeaveReason::Ended)] {
+fn only_a_node_that_announces_its_handover_is_logged_as_drained() {
+    use LeaveReason::{Drained, Ended};
+    for reasons in [&[Ended][..], &[Drained, Ended]] {
         let (mut cluster, ..) = replicated_study(true);
-        cluster.nodes.entry(NEW).or_default().is_far = is_far;
         cluster.join(NEW);
         cluster.send(ClusterEvent::NodeDraining(OLD));
         wait(&mut cluster, 2);
+        assert!(cluster.coordinator.is_drained(OLD));
         let left = |why| EventKind::NodeLeft { node: OLD, boot: 1, name: "node1".to_owned(), why };
-        cluster.send(ClusterEvent::Happened(left(LeaveReason::Ended), None));
-        let mut events = cluster.catalog.event_log().entries_from(0);
-        assert!(events.any(|entry| entry.what == left(expected)), "{expected:?}");
+        for why in reasons {
+            cluster.send(ClusterEvent::Happened(left(*why), None));
+        }
+        let events = cluster.catalog.event_log().entries_from(0).map(|entry| entry.what.clone());
+        let departures: Vec<_> = events.filter(|it| it.kind() == "node-left").collect();
+        assert_eq!(departures, [left(reasons[0])]);
     }
 }
