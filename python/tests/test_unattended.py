@@ -74,6 +74,8 @@ class Fleet(Spot):
         self.start_fleet(4)
         self.destroy(self.named("leader", "voter"))
         self.add_nodes(2)
+        # Unlike the survivor, a new node has never heard of the voters.
+        self.environment["WALLABY_CLUSTER_SEEDS"] = list(self.addresses.values())[-1]
         self.wait_for(lambda: "no voter responds" in str(self.call("status")), interval=1)
         self.recover_as_status_advises()
 
