@@ -1,8 +1,8 @@
-//! A program's output: both rules end without a panic, and every epoch has all of the study's metrics.
+//! A program's output: the reader ends without a panic, and every epoch has all of the study's metrics.
 //! The first byte chooses the options.
 #![no_main]
 
-use wallaby_printed::{Options, frozen, single_source};
+use wallaby_printed::{MetricReader, Options};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let Some((flags, log)) = bytes.split_first() else { return };
@@ -16,13 +16,11 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         resumes: is_set(3),
         ..Options::default()
     };
-    for rule in [single_source, frozen] {
-        let mut reader = rule(options.clone()).expect("the pattern is valid");
-        String::from_utf8_lossy(log).split(['\n', '\r']).for_each(|line| reader.add_line(line));
-        reader.finish();
-        reader.hint(names[0]);
-        for epoch in &reader.findings().epochs.ready {
-            assert!(names.iter().all(|name| epoch.contains_key(*name)), "{epoch:?}");
-        }
+    let mut reader = MetricReader::new(options).expect("the pattern is valid");
+    String::from_utf8_lossy(log).split(['\n', '\r']).for_each(|line| reader.add_line(line));
+    reader.finish();
+    reader.hint(names[0]);
+    for epoch in &reader.findings().epochs.ready {
+        assert!(names.iter().all(|name| epoch.contains_key(*name)), "{epoch:?}");
     }
 });

@@ -2,7 +2,7 @@
 //! made by the encoders so that they never go stale. It is a fuzz target only because everything
 //! here is built with coverage instrumentation, which links only into a target.
 #![no_main]
-#![expect(clippy::print_stdout, reason = "it reports to whoever runs it")]
+#![expect(clippy::print_stdout, reason = "it reports to its user")]
 
 use std::fs;
 use std::path::Path;

@@ -14,13 +14,12 @@ use crate::{Action, Event, Fault, Files, Header, Occasion, Outcome, Readings, Re
 use crate::{Start, Terms, Unit};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use wallaby_core::compat::Rule;
 use wallaby_core::curve::Point;
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::unit::Metrics;
 
 const ADVICE: &str = "to resume, it must save in $WALLABY_FOLDER before each report and load from \
-                      there, with edition = 2027 or model.resumes = true";
+                      there, and model.resumes must not be false";
 
 /// Ranks that have waited this long for a policy may have timed out in a collective.
 const HOLD_MIN: Duration = Duration::from_secs(2);
@@ -177,10 +176,6 @@ impl Contract {
         self.warnings.insert(warning.into());
     }
 
-    fn follows(&self, rule: Rule) -> bool {
-        self.terms.rules.has(rule)
-    }
-
     fn is_open(&self) -> bool {
         self.terms.is_open(self.unit.epochs)
     }
@@ -191,9 +186,7 @@ impl Contract {
     }
 
     fn add_point(&mut self, report: &Report) {
-        if self.follows(Rule::TrialContract) {
-            self.points.add(&self.terms, report);
-        }
+        self.points.add(&self.terms, report);
     }
 
     fn reported(&mut self, report: Report) -> Result<Action, Fault> {
@@ -295,9 +288,8 @@ impl Contract {
         if matches!(self.state, State::Closing { epoch: Some(_), .. }) {
             return Action::Continue;
         }
-        if occasion == Occasion::Request && !(self.terms.resumes() && self.follows(Rule::Snapshots))
-        {
-            self.warn("wallaby.checkpoint() stores nothing: it needs model.resumes, and a study from 0.5 on");
+        if occasion == Occasion::Request && !self.terms.resumes() {
+            self.warn("wallaby.checkpoint() stores nothing: it needs model.resumes");
         }
         // `WALLABY_EPOCH` would not fit the files of a program that is still catching up.
         let before = &self.unit.before;
@@ -337,8 +329,7 @@ impl Contract {
 
     /// The [`Header::evaluations`] of the checkpoint that is taken now.
     fn evaluations(&self, header: &Header, calls: u32) -> Option<u32> {
-        let counts =
-            self.follows(Rule::Snapshots) && self.terms.resumes() && !self.terms.resumes_latest();
+        let counts = self.terms.resumes() && !self.terms.resumes_latest();
         let count = self.evaluations + calls;
         let is_own_count = count != header.reports && (count > 0 || self.marks.is_some());
         (counts && is_own_count).then_some(count)

@@ -11,22 +11,17 @@ use crate::{Source, Start, Terms, Unit};
 use program::{FINAL, Script, epoch_of, scripts};
 use proptest::prelude::*;
 use std::time::UNIX_EPOCH;
-use wallaby_core::compat::Rules;
 use wallaby_core::curve::Position;
-use wallaby_core::program::{ProgramSpec, Resume};
+use wallaby_core::program::Resume;
 use wallaby_core::spec::{Direction, EPOCHS};
 use world::{Accident, World};
 
 fn terms(resume: Resume, never_prunes: bool) -> Terms {
-    let on = Some(true);
-    let spec =
-        ProgramSpec { exact_resume: on, snapshots: on, trial_contract: on, ..Default::default() };
     Terms {
         resume,
         metrics: vec!["loss".to_owned()],
         direction: Direction::Minimize,
         progress: None,
-        rules: Rules::of_program(Some(&spec)),
         is_dynamic: false,
         never_prunes,
         is_durable: true,

@@ -8,7 +8,7 @@ pub(crate) const LATER_SAVE: &str = "a save after the last report was not used; 
 pub(crate) const TORN_SAVE: &str = "the program was ended in the middle of a save, and continues from the one \
     before; if it saves on SIGTERM, raise budget.grace_period";
 const STARTS_OVER: &str = "an interrupted program had saved files, and started again with an empty folder; \
-    with `edition = 2027` or model.resumes = \"latest\" it finds its folder as it left it";
+    with model.resumes = \"latest\" it finds its folder as it left it";
 
 /// What is in the folder when a process starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

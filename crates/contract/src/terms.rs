@@ -1,7 +1,6 @@
 //! What a study and the scheduler ask of a program.
 
 use crate::Header;
-use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::program::{ProgressAxis, Resume};
 use wallaby_core::spec::{Direction, EPOCHS};
 use wallaby_core::unit::Metrics;
@@ -15,7 +14,6 @@ pub struct Terms {
     /// The direction of the first.
     pub direction: Direction,
     pub progress: Option<ProgressAxis>,
-    pub rules: Rules,
     /// The function defines its search space.
     pub is_dynamic: bool,
     /// No policy compares trials by their number of reports.
@@ -35,16 +33,13 @@ impl Terms {
 
     /// Whether the folder is also stored between two epochs.
     pub fn takes_snapshots(&self) -> bool {
-        self.resumes() && self.rules.has(Rule::Snapshots) && self.is_durable
+        self.resumes() && self.is_durable
     }
 
     /// Whether a trial of so many epochs has no declared length, so that the program's own counters
     /// place its reports.
     pub fn is_open(&self, epochs: u32) -> bool {
-        epochs >= *EPOCHS.end()
-            && self.rules.has(Rule::TrialContract)
-            && self.progress.is_none()
-            && !self.is_dynamic
+        epochs >= *EPOCHS.end() && self.progress.is_none() && !self.is_dynamic
     }
 
     /// Whether a restart gets the newest save, even if that is later than the last recorded report.

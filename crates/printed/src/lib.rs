@@ -1,11 +1,9 @@
 //! Reads metrics from what a command prints. `docs/metrics.md` states the rules.
 //!
-//! [`single_source`](fn@single_source) is the rule of new studies, and [`frozen`] that of older ones. Both
-//! are functions of the lines alone, with no file, clock or process. Neither gets further cases:
-//! `objective.pattern` is the answer to a format that they do not read.
+//! A [`MetricReader`] is a function of the lines alone, with no file, clock or process. It gets no
+//! further cases: `objective.pattern` is the answer to a format that it does not read.
 
 mod epochs;
-mod frozen_rule;
 mod headings;
 mod line;
 mod number;
@@ -15,6 +13,7 @@ mod single_source;
 pub use epochs::{Counters, Epochs, unpaired};
 pub use line::without_escapes;
 pub use pattern::Pattern;
+pub use single_source::MetricReader;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,47 +31,14 @@ pub struct Options {
     pub resumes: bool,
     /// The number of epochs is not declared, so a restart need not be lined up with them.
     pub is_open: bool,
-    /// Only the frozen rule ever tells names apart by their case.
-    pub ignore_case: bool,
     /// Text that differs between trials, which a suggested pattern must not rely on.
     pub searched_words: Vec<String>,
     pub trace: Option<fn(&str)>,
 }
 
-/// A reader for which a metric must come from one series of lines. Fails for an invalid pattern.
-pub fn single_source(options: Options) -> Result<Box<dyn Reader>, String> {
-    Ok(Box::new(single_source::MetricReader::new(options)?))
-}
-
-/// A reader for which the last of several similar lines counts. Fails for an invalid pattern.
-pub fn frozen(options: Options) -> Result<Box<dyn Reader>, String> {
-    Ok(Box::new(frozen_rule::MetricReader::new(options)?))
-}
-
 /// The epoch that a line states, which may be fractional.
 pub fn epoch_in(line: &str) -> Option<f64> {
     line::ParsedLine::parse(line).epoch
-}
-
-/// A rule that turns printed lines into epochs.
-pub trait Reader: std::fmt::Debug + Send {
-    /// The program continues an earlier process, whose last value had these counters. Call it before any line.
-    fn resume(&mut self, _last: Counters) {}
-
-    fn add_line(&mut self, text: &str);
-
-    /// The program has exited successfully.
-    fn finish(&mut self);
-
-    /// Whether every metric of the study has appeared.
-    fn has_found_all(&self) -> bool;
-
-    fn findings(&self) -> &Findings;
-
-    fn findings_mut(&mut self) -> &mut Findings;
-
-    /// The end of the message for a metric that was never found.
-    fn hint(&self, metric: &str) -> String;
 }
 
 /// How far a value can be trusted to be an epoch's result, in ascending order; only the best kind
@@ -86,7 +52,7 @@ enum SourceKind {
     Plain,
 }
 
-/// What a [`Reader`] has found so far.
+/// What a [`MetricReader`] has found so far.
 #[derive(Debug)]
 pub struct Findings {
     pub epochs: Epochs,

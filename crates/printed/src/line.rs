@@ -1,5 +1,4 @@
 //! Splits one line into named values, and classifies the line. Stateless.
-//! Both rules use it, so a change here must leave what `frozen_rule` reads as it is.
 
 use super::number;
 use std::ops::Range;

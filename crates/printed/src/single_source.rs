@@ -20,7 +20,7 @@ mod unread;
 mod wording;
 
 use super::line::{split_after_bar, split_of};
-use super::{Findings, Options, Reader, SourceKind, missing_hint, number, quoted, unreadable};
+use super::{Findings, Options, SourceKind, missing_hint, number, quoted, unreadable};
 use crate::Metrics;
 use advice::Advice;
 use context::{Context, Line};
@@ -52,8 +52,9 @@ struct TrackedMetric {
     has_warned_of_wording: bool,
 }
 
+/// Turns printed lines into epochs. A metric must come from one series of lines.
 #[derive(Debug)]
-pub(crate) struct MetricReader {
+pub struct MetricReader {
     options: Options,
     tracked: Vec<TrackedMetric>,
     context: Context,
@@ -84,7 +85,8 @@ fn replay(
 }
 
 impl MetricReader {
-    pub(crate) fn new(options: Options) -> Result<Self, String> {
+    /// Fails for an invalid pattern.
+    pub fn new(options: Options) -> Result<Self, String> {
         let mut tracked = Vec::new();
         for name in &options.metrics {
             let place = selector::place_of(name, &options.metrics, &options.patterns);
@@ -275,14 +277,13 @@ impl MetricReader {
             .filter(|series| series.may_be_folds() && self.options.single_epoch)?;
         Some(self.advice(at)?.unnumbered(series))
     }
-}
 
-impl Reader for MetricReader {
-    fn resume(&mut self, last: crate::Counters) {
+    /// The program continues an earlier process, whose last value had these counters. Call it before any line.
+    pub fn resume(&mut self, last: crate::Counters) {
         self.context.resume(last);
     }
 
-    fn add_line(&mut self, text: &str) {
+    pub fn add_line(&mut self, text: &str) {
         if self.findings.error.is_some() {
             return;
         }
@@ -293,7 +294,8 @@ impl Reader for MetricReader {
         self.findings.error = result.err();
     }
 
-    fn finish(&mut self) {
+    /// The program has exited successfully.
+    pub fn finish(&mut self) {
         if let Some(history) = &mut self.history {
             history.is_complete = true;
         }
@@ -302,19 +304,16 @@ impl Reader for MetricReader {
         }
     }
 
-    fn has_found_all(&self) -> bool {
-        self.tracked.iter().all(|tracked| !tracked.source.is_empty())
-    }
-
-    fn findings(&self) -> &Findings {
+    pub fn findings(&self) -> &Findings {
         &self.findings
     }
 
-    fn findings_mut(&mut self) -> &mut Findings {
+    pub fn findings_mut(&mut self) -> &mut Findings {
         &mut self.findings
     }
 
-    fn hint(&self, metric: &str) -> String {
+    /// The end of the message for a metric that was never found.
+    pub fn hint(&self, metric: &str) -> String {
         let Some(at) = self.tracked.iter().position(|tracked| tracked.name == metric) else {
             return String::new();
         };

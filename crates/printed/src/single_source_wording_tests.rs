@@ -24,7 +24,7 @@ fn suggested(metric: &str, epochs: u32, log: &str) -> Vec<Vec<f64>> {
     let mut reader = MetricReader::new(options(metric, None, epochs)).unwrap();
     log.lines().for_each(|line| reader.add_line(line));
     reader.finish();
-    assert!(!reader.has_found_all(), "{log}");
+    assert!(reader.tracked[0].source.is_empty(), "{log}");
     let message = reader.findings.error.clone().unwrap_or_else(|| reader.hint(metric));
     let apply = |pattern| read(metric, Some(pattern), epochs, log).unwrap();
     patterns(&message).into_iter().map(apply).collect()

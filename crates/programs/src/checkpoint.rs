@@ -38,8 +38,6 @@ pub(crate) type Files = BTreeMap<String, Content>;
 #[derive(Debug, Clone, Default)]
 pub struct Checkpoint {
     pub(crate) header: Header,
-    /// Large files are laid out so that they tend to keep their position, and their hashes with it.
-    pub(crate) has_stable_layout: bool,
     /// See [`wallaby_core::program::ProgramOutput::file_order`].
     pub(crate) file_order: Vec<u32>,
     /// The files at that report, or at the exit.
@@ -78,7 +76,8 @@ impl Checkpoint {
         let mut files: Vec<_> = files.into_iter().collect();
         let has_large = files.iter().any(|(_, content)| content.len() >= LARGE_BYTES_MIN);
         let mut alignment = 8;
-        if self.has_stable_layout && has_large {
+        if has_large {
+            // Large files then tend to keep their position, and their hashes with it.
             sort_stably(&mut files);
             alignment = HEADER_ALIGNMENT;
         }

@@ -104,7 +104,7 @@ fn run_once(job: &Job<'_>, visit: &mut Visit<'_>) -> Result<StoredFolder, Error>
     if let Some(store) = &hosting.checkpoints {
         reports.take_warnings().into_iter().for_each(|warning| store.warn(warning));
     }
-    hopping_folder::store(job, &process.workspace, (header, Json::Null), true)
+    hopping_folder::store(job, &process.workspace, (header, Json::Null))
 }
 
 /// The paths of the visit's shards, and those of the validation shards if it ends the epoch.

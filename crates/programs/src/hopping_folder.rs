@@ -10,16 +10,11 @@ use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use wallaby_contract::Header;
 
-/// The time of the oldest file in [`Own::times`].
-const FIRST_SECOND: u64 = 1_000_000_000;
-
 /// What such a checkpoint has besides its files and its header.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Own {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    saves: Option<usize>,
-    /// Studies without visits keep the order of their files here, where release 0.5 reads it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The modification times of the files, in a checkpoint whose record lacks their order. Only read.
+    #[serde(default, skip_serializing)]
     times: Option<BTreeMap<String, u64>>,
     generators: Json,
 }
@@ -64,22 +59,13 @@ pub(crate) fn store(
     job: &Job<'_>,
     workspace: &Workspace,
     (header, generators): (Header, Json),
-    has_route: bool,
 ) -> Result<StoredFolder, Error> {
     let store = store_of(job)?;
     let mut checkpoint = Checkpoint { header, ..Checkpoint::default() };
     if let Some(entry) = workspace.capture(job.hosting, &mut checkpoint)? {
         store.warn(format!("{entry:?} in $WALLABY_FOLDER cannot be read, and is not kept"));
     }
-    let mut own = Own { generators, ..Own::default() };
-    // Release 0.5 would drop links. Without the times, it fails instead.
-    if !has_route && checkpoint.header.layout.links.is_empty() {
-        let paths = checkpoint.header.layout.paths(checkpoint.files.keys());
-        let mut times: BTreeMap<_, _> = paths.iter().map(|it| (it.clone(), FIRST_SECOND)).collect();
-        let ordered = checkpoint.file_order.iter().map(|index| paths[*index as usize].clone());
-        times.extend(ordered.zip(FIRST_SECOND + 1..));
-        (own.saves, own.times) = (Some(times.len()), Some(times));
-    }
+    let own = Own { generators, times: None };
     checkpoint.hop = Some(serde_json::to_string(&own).map_err(interrupted)?);
     let mut stream = checkpoint.stream()?;
     let parts = stream.parts();

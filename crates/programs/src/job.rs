@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use wallaby_contract::{Header, Terms, Unit};
-use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::ids::Digest;
 use wallaby_core::models::FAMILY;
 use wallaby_core::program::{
@@ -82,7 +81,7 @@ pub struct Hosting {
     pub groups: Vec<u32>,
     /// A persistent home directory for submitted code.
     pub home: Option<PathBuf>,
-    /// `None` for studies from before format 3.
+    /// `None` stands for the defaults.
     pub spec: Option<ProgramSpec>,
     /// Default: one without GPUs, shared by this process.
     pub machine: Option<Arc<Machine>>,
@@ -208,10 +207,6 @@ impl Hosting {
         self.project.as_ref().map_or(0, |project| project.id)
     }
 
-    pub(crate) fn follows(&self, rule: Rule) -> bool {
-        Rules::of_program(self.spec.as_ref()).has(rule)
-    }
-
     pub(crate) fn progress(&self) -> Option<&ProgressAxis> {
         self.spec.as_ref()?.progress.as_ref()
     }
@@ -301,7 +296,6 @@ impl Job<'_> {
             metrics: hosting.metrics.clone(),
             direction: hosting.direction.unwrap_or(Direction::Minimize),
             progress: hosting.progress().cloned(),
-            rules: Rules::of_program(hosting.spec.as_ref()),
             is_dynamic: hosting.is_dynamic(),
             never_prunes: hosting.never_prunes,
             is_durable,

@@ -18,7 +18,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 use wallaby_contract::Header;
-use wallaby_core::compat::Rule;
 use wallaby_core::unit::Metrics;
 
 const FOLDER: &str = "$WALLABY_FOLDER/";
@@ -109,7 +108,8 @@ impl MetricsFile {
             is_resumed: resumed.is_some(),
             counts_rows: hosting.progress().is_none() && hosting.epochs != Some(1),
             is_single: hosting.progress().is_none() && hosting.epochs == Some(1),
-            is_open: hosting.epochs.is_some_and(|epochs| job.terms(false).is_open(epochs)),
+            is_open: !hosting.hops_with_folder()
+                && hosting.epochs.is_some_and(|epochs| job.terms(false).is_open(epochs)),
             last_event: None,
             required: hosting.metrics.clone(),
             user: hosting.user,
@@ -368,9 +368,7 @@ pub(crate) fn suggestion(
             .and_then(|(file, _)| Rows::read(path, file, &hosting.metrics, true).ok());
         rows.is_some_and(|rows| !rows.complete.is_empty())
     };
-    let candidates = all
-        .filter(|(_, path)| hosting.follows(Rule::Snapshots) && Format::of(path).is_some())
-        .take(CANDIDATES_MAX);
+    let candidates = all.filter(|(_, path)| Format::of(path).is_some()).take(CANDIDATES_MAX);
     let pattern = |name: String| match name.split_once("tfevents") {
         Some((start, _)) => format!("{start}tfevents*"),
         None => name,

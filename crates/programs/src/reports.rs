@@ -11,11 +11,10 @@ use returned::ReportedValues;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::SystemTime;
 use wallaby_contract::{Header, Occasion, Readings, Report, Source};
-use wallaby_core::compat::Rule;
 use wallaby_core::curve::Position;
 use wallaby_core::spec::EPOCHS;
 use wallaby_core::unit::Metrics;
-use wallaby_printed::{Epochs, Options, Reader, frozen, single_source};
+use wallaby_printed::{Epochs, MetricReader, Options};
 
 /// A trial that reports NaN more often before its first value has diverged.
 const LEADING_NANS_MAX: u32 = 10;
@@ -28,7 +27,6 @@ pub(crate) struct Reports {
     file: Option<MetricsFile>,
     /// Set if the last message calls for a snapshot.
     pub(crate) occasion: Option<Occasion>,
-    has_snapshots: bool,
     /// In a study of one epoch, the last values of an earlier process.
     inherited: Metrics,
     /// How many values of the objective have come, and when the last two did.
@@ -38,11 +36,9 @@ pub(crate) struct Reports {
     nans_left: u32,
     skipped: Option<Metrics>,
     /// `None` for functions, and from the first report on.
-    printed: Option<Box<dyn Reader>>,
-    /// Under the frozen rule: the same, ignoring case. It counts only if the exact name never appears.
-    caseless: Option<Box<dyn Reader>>,
+    printed: Option<MetricReader>,
     /// In a study of one epoch: the same as if it had many, only for the curve.
-    curve: Option<Box<dyn Reader>>,
+    curve: Option<MetricReader>,
     /// In a study of one epoch: the values so far, which are only points of the curve.
     points: Vec<Report>,
     /// Reports of an earlier process, which come first.
@@ -55,10 +51,6 @@ pub(crate) struct Reports {
     /// The process resumes after numbered epochs, and has printed no value yet. One without a number is then
     /// a summary, as the reader would have concluded from the earlier lines.
     expects_counter: bool,
-    /// Studies from before format 3 record a return value as one more epoch, if the budget has one
-    /// left.
-    returns_as_epoch: bool,
-    epochs_left: u32,
     returned: Option<Metrics>,
     /// `None` for define-by-run functions, whose reports need not be the quantity that they return.
     reported: Option<ReportedValues>,
@@ -77,21 +69,12 @@ impl Reports {
             single_epoch: epochs <= 1 && hosting.progress().is_none(),
             resumes: job.resumes(),
             is_open: job.terms(false).is_open(epochs),
-            ignore_case: false,
             searched_words: searched_words(job),
             trace: hosting.trace,
         };
-        let mut printed = None;
-        let mut caseless = None;
-        if reads_output && hosting.follows(Rule::SingleSource) {
-            printed = Some(single_source(options.clone()).map_err(Error::Misread)?);
-        } else if reads_output {
-            let reader = |options| frozen(options).map_err(Error::Misread);
-            printed = Some(reader(options.clone())?);
-            caseless = Some(reader(Options { ignore_case: true, ..options.clone() })?);
-        }
-        let has_curve =
-            reads_output && options.single_epoch && hosting.follows(Rule::TrialContract);
+        let printed = reads_output.then(|| MetricReader::new(options.clone()));
+        let printed = printed.transpose().map_err(Error::Misread)?;
+        let has_curve = reads_output && options.single_epoch && !hosting.hops_with_folder();
         let as_epochs = || Options {
             epochs: *EPOCHS.end(),
             single_epoch: false,
@@ -99,26 +82,21 @@ impl Reports {
             trace: None,
             ..options.clone()
         };
-        let curve = has_curve.then(as_epochs).and_then(|options| single_source(options).ok());
-        let has_snapshots = hosting.follows(Rule::Snapshots);
+        let curve = has_curve.then(as_epochs).and_then(|options| MetricReader::new(options).ok());
         Ok(Self {
             file: None,
             occasion: None,
-            has_snapshots,
             inherited: Metrics::new(),
             count: 0,
             times: [SystemTime::now(); 2],
-            nans_left: if has_snapshots { LEADING_NANS_MAX } else { 0 },
+            nans_left: LEADING_NANS_MAX,
             skipped: None,
             channel: Epochs::new(&options),
             printed,
-            caseless,
             options,
             expects_channel: false,
             has_printed_epochs: false,
             expects_counter: false,
-            returns_as_epoch: !hosting.follows(Rule::ReturnedResult),
-            epochs_left: epochs,
             curve,
             points: Vec::new(),
             recovered: VecDeque::new(),
@@ -134,7 +112,7 @@ impl Reports {
     /// Called before the process starts, with the checkpoint that it resumes from.
     pub(crate) fn prepare(&mut self, resumed: Option<&Header>, file: Option<MetricsFile>) {
         if file.is_some() {
-            (self.printed, self.caseless, self.curve, self.file) = (None, None, None, file);
+            (self.printed, self.curve, self.file) = (None, None, file);
             self.nans_left = u32::MAX;
         }
         if let Some(before) = resumed.filter(|it| it.reports > 0 || !it.pending.is_empty()) {
@@ -207,12 +185,8 @@ impl Reports {
 
     pub(crate) fn add_line(&mut self, line: &str) -> Result<(), Error> {
         let before = self.printed_objective();
-        for reader in [&mut self.printed, &mut self.caseless, &mut self.curve].into_iter().flatten()
-        {
+        for reader in [&mut self.printed, &mut self.curve].into_iter().flatten() {
             reader.add_line(line);
-        }
-        if self.printed.as_ref().is_some_and(|reader| reader.has_found_all()) {
-            self.caseless = None;
         }
         if self.options.single_epoch && !self.expects_channel && self.printed_objective() != before
         {
@@ -260,7 +234,7 @@ impl Reports {
             }
             ProgramMessage::Report(Numbers(metrics)) => {
                 if !self.uses_channel() {
-                    (self.printed, self.caseless, self.curve) = (None, None, None);
+                    (self.printed, self.curve) = (None, None);
                     (self.count, self.noted) = (0, 0);
                 }
                 if self.options.single_epoch
@@ -269,17 +243,6 @@ impl Reports {
                     self.note_value();
                     self.occasion = Some(Occasion::Report);
                     self.points.push(report_of(metrics.clone(), Source::Call));
-                }
-                let is_repeated = self.options.metrics.iter().any(|name| {
-                    metrics.contains_key(name) && self.channel.current.contains_key(name)
-                });
-                if is_repeated
-                    && self.options.single_epoch
-                    && self.options.resumes
-                    && !self.has_snapshots
-                {
-                    self.warn("with budget.epochs = 1, the default, only the last report stores $WALLABY_FOLDER, so an \
-                         interrupted trial starts over; set budget.epochs to the number of reports".to_owned());
                 }
                 self.channel.add(metrics.clone());
                 if let Some(reported) = &mut self.reported {
@@ -291,9 +254,6 @@ impl Reports {
                 if let Some(reported) = &self.reported {
                     self.warnings.extend(reported.contradiction(&metrics, &self.options));
                 }
-                if self.returns_as_epoch && self.epochs_left > 0 && self.channel.count > 0 {
-                    self.channel.add(metrics.clone());
-                }
                 ("return", self.returned.insert(metrics).clone())
             }
         };
@@ -304,19 +264,10 @@ impl Reports {
 
     /// The program has exited successfully.
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
-        for reader in [&mut self.printed, &mut self.caseless, &mut self.curve].into_iter().flatten()
-        {
+        for reader in [&mut self.printed, &mut self.curve].into_iter().flatten() {
             reader.finish();
         }
-        let mut is_late = std::mem::take(&mut self.expects_channel);
-        if let Some(caseless) = self
-            .caseless
-            .take()
-            .filter(|reader| reader.has_found_all() || reader.findings().error.is_some())
-        {
-            self.printed = Some(caseless);
-            is_late = true;
-        }
+        let is_late = std::mem::take(&mut self.expects_channel);
         if is_late
             && self.printed.as_ref().is_some_and(|reader| reader.findings().epochs.ready.len() > 1)
         {
@@ -389,7 +340,6 @@ impl Reports {
         self.nans_left = 0;
         self.note_value();
         self.has_printed_epochs |= !self.uses_channel();
-        self.epochs_left = self.epochs_left.saturating_sub(1);
         Some(report)
     }
 
@@ -479,17 +429,11 @@ fn searched_words(job: &Job<'_>) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::Hosting;
-    use wallaby_core::program::ProgramSpec;
     use wallaby_core::seed::Seed;
     use wallaby_core::value::Config;
 
-    fn reports_after(
-        log: &str,
-        single_source: Option<bool>,
-        epochs: u32,
-    ) -> Result<Reports, Error> {
-        let spec = Some(ProgramSpec { single_source, ..ProgramSpec::default() });
-        let hosting = Hosting { metrics: vec!["loss".to_owned()], spec, ..Hosting::default() };
+    fn reports_after(log: &str, epochs: u32) -> Result<Reports, Error> {
+        let hosting = Hosting { metrics: vec!["loss".to_owned()], ..Hosting::default() };
         let job = Job {
             config: &Config::default(),
             seed: Seed::of_study(1),
@@ -504,28 +448,25 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_study_keeps_its_rule() {
+    fn similar_lines_with_different_values_are_an_error() {
         let log = "all: loss: 2\ndog: loss: 1";
-        assert_eq!(reports_after(log, None, 1).unwrap().readings().last["loss"], 1.0);
-        assert!(matches!(reports_after(log, Some(true), 1), Err(Error::Misread(_))));
+        assert!(matches!(reports_after(log, 1), Err(Error::Misread(_))));
     }
 
     #[test]
     fn a_printed_result_comes_with_its_line_and_a_reported_one_does_not() {
         let log = "epoch 1 loss: 2\nepoch 2 loss: 1\nbye";
-        for single_source in [None, Some(true)] {
-            let mut reports = reports_after(log, single_source, 2).unwrap();
-            for line in log.lines().take(2) {
-                assert_eq!(reports.next().unwrap().line.unwrap(), line);
-            }
-            let mut reports = reports_after(log, single_source, 1).unwrap();
-            assert_eq!(reports.readings().line.unwrap(), "epoch 2 loss: 1");
-
-            let mut reports = reports_after(log, single_source, 1).unwrap();
-            let report = Numbers([("loss".to_owned(), 3.0)].into());
-            reports.add_message(ProgramMessage::Report(report)).unwrap();
-            let readings = reports.readings();
-            assert_eq!((readings.last["loss"], readings.line), (3.0, None));
+        let mut reports = reports_after(log, 2).unwrap();
+        for line in log.lines().take(2) {
+            assert_eq!(reports.next().unwrap().line.unwrap(), line);
         }
+        let mut reports = reports_after(log, 1).unwrap();
+        assert_eq!(reports.readings().line.unwrap(), "epoch 2 loss: 1");
+
+        let mut reports = reports_after(log, 1).unwrap();
+        let report = Numbers([("loss".to_owned(), 3.0)].into());
+        reports.add_message(ProgramMessage::Report(report)).unwrap();
+        let readings = reports.readings();
+        assert_eq!((readings.last["loss"], readings.line), (3.0, None));
     }
 }

@@ -14,7 +14,6 @@ use context::{Quote, QuotingContext};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use wallaby_contract::folder::{Listing, newest_save};
-use wallaby_core::compat::Rule;
 use wallaby_core::seed::Seed;
 use wallaby_core::value::{Config, Value};
 use wallaby_core::workload::ProgramKind;
@@ -211,8 +210,7 @@ pub(crate) fn fill_for(
     let hosting = job.hosting;
     let mut values =
         Values::new(job.config, &hosting.parameters, (hosting.trial, hosting.slot, job.seed));
-    let folder = || (workspace.files().display().to_string(), folder.clone());
-    values.folder = (hosting.follows(Rule::TrialContract) || shards.is_some()).then(folder);
+    values.folder = Some((workspace.files().display().to_string(), folder.clone()));
     for (name, paths) in SHARD_LISTS.into_iter().zip(shards.into_iter().flatten()) {
         if !values.is_known(name) {
             let paths = paths.iter().map(|path| Value::Text(path.display().to_string()));

@@ -42,8 +42,6 @@ impl Trial {
     fn resuming(script: &str, epochs: u32) -> Self {
         let mut trial = Self::python(ProgramKind::Command, script, epochs);
         trial.config.insert("resumes".to_owned(), true.into());
-        trial.hosting.spec =
-            Some(ProgramSpec { exact_resume: Some(true), ..ProgramSpec::default() });
         trial
     }
 

@@ -193,7 +193,7 @@ impl<'a> Visit<'a> {
             let is_shortened = self.context.progress.is_shortened();
             if want.can_save && (is_shortened || !self.is_replay() && self.is_save_due(placed)) {
                 self.is_cut = true;
-                self.dataset.leave_room(self.checkpoint_bytes);
+                self.dataset.reserve_space(self.checkpoint_bytes);
                 return Ok(if is_shortened { Next::Leave } else { Next::Save });
             }
         }
@@ -231,7 +231,7 @@ impl<'a> Visit<'a> {
                 coming.map(UnitStep::Train).chain(closes_epoch.then_some(UnitStep::Validate));
             self.dataset.expect(self.current.hosting.slot, &mut coming);
             if at + 1 == route.placed as usize {
-                self.dataset.leave_room(self.checkpoint_bytes);
+                self.dataset.reserve_space(self.checkpoint_bytes);
             }
         }
         let data = self.open_step(UnitStep::Train(partition))?;

@@ -374,7 +374,7 @@ impl Worker {
                     job.hosting.checkpoints.as_ref().inspect(|store| store.make_durable());
                 }
                 let content = (*saved, generators);
-                *folder = Some(hopping_folder::store(job, workspace, content, visit.has_route())?);
+                *folder = Some(hopping_folder::store(job, workspace, content)?);
                 Ok(json!({}))
             }
             _ => {

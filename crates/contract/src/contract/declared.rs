@@ -4,7 +4,6 @@
 use super::{ADVICE, Contract, Placement};
 use crate::header::Counter;
 use crate::{Fault, Report, Source};
-use wallaby_core::compat::Rule;
 
 const MAY_BE_MISSING: &str =
     "a report may be missing after a restart; budget.progress keeps the later ones in their place";
@@ -60,9 +59,7 @@ impl Contract {
             Some(marks) => marks.is_behind(self.origin.is_restored),
             None if self.is_open() => false,
             // A function without a declared length may have been paused at its last report.
-            None if self.terms.is_dynamic && self.follows(Rule::TrialContract) => {
-                self.epoch < before.reports
-            }
+            None if self.terms.is_dynamic => self.epoch < before.reports,
             None => self.restart.is_other_run || self.epoch < before.reports,
         };
         // After a failure that followed the last epoch, there is nothing left to line up.
@@ -125,7 +122,7 @@ impl Contract {
         if self.terms.resumes_latest() && !is_numbered && self.unit.is_own() {
             let first = self.unit.before.trail.first().map(|it| it.objective);
             let is_replay = first.is_some() && first == self.terms.objective(&report.metrics);
-            if self.follows(Rule::TrialContract) && (!self.origin.may_have_loaded() || is_replay) {
+            if !self.origin.may_have_loaded() || is_replay {
                 self.epoch = 0;
                 return Ok(());
             }
@@ -171,8 +168,7 @@ impl Contract {
             };
             Some(Counter { name: name.to_owned(), first, last })
         };
-        let names = COUNTERS.into_iter().filter(|_| self.follows(Rule::ExactResume));
-        names.filter_map(raised).collect()
+        COUNTERS.into_iter().filter_map(raised).collect()
     }
 
     /// The counter to line up a restarted program by, whose first report is `report`.
@@ -193,7 +189,7 @@ impl Contract {
         }
         let is_restored = self.epoch == before.reports;
         // A folder that is as the program has left it has every save.
-        let has_all_saves = self.terms.resumes_latest() && self.follows(Rule::TrialContract);
+        let has_all_saves = self.terms.resumes_latest();
         let may_have_loaded =
             is_restored && (self.origin.may_have_loaded() || before.reports == 1 && !has_all_saves);
         let (first_step, first_value) = counter.first;

@@ -5,7 +5,6 @@ use super::{Contract, State};
 use crate::folder::Listing;
 use crate::start::{LATER_SAVE, TORN_SAVE};
 use crate::{Action, Ending, Fault, Files, Header, Occasion, Outcome, Readings, Report, Torn};
-use wallaby_core::compat::Rule;
 use wallaby_core::program::{Exit, ProgramOutput};
 use wallaby_core::unit::{Discard, Metrics};
 
@@ -152,7 +151,7 @@ impl Contract {
             fault => fault,
         };
         let is_final = matches!(fault, Fault::Failed(_) | Fault::Diverged(_) | Fault::Misread(_));
-        if !is_final || !self.follows(Rule::TrialContract) {
+        if !is_final {
             return Err(fault);
         }
         if let State::Closing { epoch: Some(mut last), .. } = std::mem::take(&mut self.state)
@@ -182,7 +181,7 @@ impl Contract {
         let unused = |why: &str| Fault::Discarded(Discard::Unstored, why.to_owned());
         let has_changed = folder.digest() != self.stored.listing.digest();
         if !(self.terms.resumes_latest() && self.terms.takes_snapshots()) {
-            let is_said = has_changed && self.terms.resumes() && self.follows(Rule::Snapshots);
+            let is_said = has_changed && self.terms.resumes();
             return Err(if is_said { unused(LATER_SAVE) } else { Fault::Stopped });
         }
         if torn == Torn::Yes || torn == Torn::Undone && !has_changed {

@@ -7,7 +7,6 @@ use super::{Contract, Placement};
 use crate::header::Recorded;
 use crate::{DENSE_EPOCHS, Fault, Header, Report, Source};
 use std::cmp::Ordering;
-use wallaby_core::compat::Rule;
 use wallaby_core::curve::Position;
 
 /// A header remembers this many of the trial's first epochs, and of its latest.
@@ -279,10 +278,8 @@ impl Contract {
     pub(super) fn trail_with(&self, report: &Report) -> Vec<Recorded> {
         let mut trail = self.unit.before.trail.clone();
         // With a declared length and no counter, the first value shows whether a program has started over.
-        let is_first = trail.is_empty()
-            && !report.position.is_known()
-            && self.terms.resumes_latest()
-            && self.follows(Rule::TrialContract);
+        let is_first =
+            trail.is_empty() && !report.position.is_known() && self.terms.resumes_latest();
         let objective =
             self.terms.objective(&report.metrics).filter(|_| self.is_open() || is_first);
         let Some(objective) = objective else { return trail };

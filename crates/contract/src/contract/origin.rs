@@ -6,7 +6,6 @@ use crate::folder::Listing;
 use crate::{
     Action, Ahead, Fault, Files, Occasion, Outcome, Readings, Start, StartFolder, Terms, Unit,
 };
-use wallaby_core::compat::Rule;
 use wallaby_core::unit::Discard;
 
 /// A first report this many of the program's intervals beyond the last recorded one has skipped another.
@@ -113,7 +112,7 @@ impl Origin {
 impl Contract {
     /// The process is about to make its first report, and has read none of the files in its folder.
     pub fn note_unread_saves(&mut self) {
-        self.origin.is_unread = self.follows(Rule::TrialContract);
+        self.origin.is_unread = true;
     }
 
     pub(super) fn count_repeat(&mut self) {
@@ -123,9 +122,7 @@ impl Contract {
 
     /// Says whether a restarted program has resumed, once it is beyond what was recorded.
     pub(super) fn observe_restart(&mut self) {
-        let is_known = self.origin.has_reported
-            && !self.origin.is_emptied
-            && self.follows(Rule::TrialContract);
+        let is_known = self.origin.has_reported && !self.origin.is_emptied;
         let Some(recorded) = self.origin.unobserved.take_if(|_| is_known) else { return };
         let has_started_over = self.origin.has_started_over || self.origin.repeated >= recorded;
         self.output.has_resumed = Some(!has_started_over);
@@ -213,7 +210,7 @@ impl Contract {
     pub(super) fn blame_save(&self, reason: String) -> Fault {
         // After its last epoch, it fails again where it has failed before.
         let has_trained = self.unit.before.reports >= self.unit.epochs;
-        let has_save = self.origin.has_saves || !self.follows(Rule::TrialContract);
+        let has_save = self.origin.has_saves;
         match self.one_back().filter(|_| self.origin.may_be_torn && has_save && !has_trained) {
             Some(discard) => Fault::Discarded(
                 discard,

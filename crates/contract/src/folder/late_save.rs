@@ -5,7 +5,6 @@ use super::Listing;
 use crate::Terms;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use wallaby_core::compat::Rule;
 
 /// A save belongs to the print before it if it starts within a quarter of an epoch, and within this.
 const DELAY_MAX: Duration = Duration::from_secs(2);
@@ -31,8 +30,6 @@ pub struct PrintHistory {
     open: BTreeSet<String>,
     /// Those that were open at the one before too, which makes them logs.
     pub logs: BTreeSet<String>,
-    /// The first epoch had no save, and a later one has.
-    pub has_begun_late: bool,
     /// Whether a save has ever followed a print. `None` before the first wait has ended.
     saves_late: Option<bool>,
     /// A stop at the last print would repeat its wait, and one at the next print need not.
@@ -103,34 +100,24 @@ impl PrintHistory {
         (self.saves, self.running) = (at_print, Duration::ZERO);
     }
 
-    /// `None` if the files at the print are known to be the epoch's.
-    pub fn wait_after(
-        &mut self,
-        now: Instant,
-        terms: &Terms,
-        at_print: Listing,
-    ) -> Option<SaveWait> {
+    /// Starts the wait for a save that follows the print.
+    pub fn wait_after(&mut self, now: Instant, terms: &Terms, at_print: Listing) -> SaveWait {
         let before = std::mem::replace(&mut self.saves, at_print.clone());
         let duration = std::mem::take(&mut self.running);
         let is_first = self.shortest_epoch.is_none();
         let shortest = self.shortest_epoch.unwrap_or(duration).min(duration);
         self.shortest_epoch = Some(shortest);
-        self.has_begun_late = !is_first && before.0.is_empty() && !at_print.0.is_empty();
         let is_writing = self.open.iter().any(|path| at_print.0.contains_key(path));
         let has_saved = at_print != before && !at_print.has_truncated(&before) && !is_writing;
         // The first epoch's duration includes the start-up, and says little about the second.
         let is_saved_once = has_saved && (is_first || terms.resumes());
-        let awaits_more = terms.rules.has(Rule::TrialContract);
-        if is_saved_once && !awaits_more {
-            return None;
-        }
-        let delay = match awaits_more && terms.never_prunes {
+        let delay = match terms.never_prunes {
             true => (shortest / 2).min(UNPRUNED_DELAY_MAX),
             false => (shortest / 4).min(DELAY_MAX),
         };
         let gap = if is_first { delay / 8 } else { delay };
         let seen = (at_print.clone(), now);
-        Some(SaveWait { before, at_print, has_saved, is_saved_once, seen, delay, gap })
+        SaveWait { before, at_print, has_saved, is_saved_once, seen, delay, gap }
     }
 
     /// Whether a wait can be left out for a preemption: the program has saved, and never does so after its print.

@@ -300,11 +300,7 @@ impl World {
 
     fn await_save(&mut self, process: &mut Process) -> Result<(), End> {
         process.prints.note_open(&process.program.open);
-        let Some(mut wait) =
-            process.prints.wait_after(self.now(), &self.terms, self.folder.clone())
-        else {
-            return Ok(());
-        };
+        let mut wait = process.prints.wait_after(self.now(), &self.terms, self.folder.clone());
         while process.queue.is_empty()
             && (wait.quiet(self.now()) < wait.delay || !process.program.open.is_empty())
         {

@@ -1,8 +1,7 @@
 //! Runs the units of a command or function.
 //!
 //! A unit takes one epoch or snapshot from the trial's process, and returns the epoch's metrics. They
-//! are also in the checkpoint's header, from which a validation unit reads them after a crash, or for
-//! an older leader.
+//! are also in the checkpoint's header, from which a validation unit reads them after a crash.
 
 use super::with_job;
 use crate::checkpoint::Checkpoint;
@@ -43,7 +42,7 @@ impl TrialExecutor {
 
     fn train(&self, context: &UnitContext<'_>, hosting: &Hosting) -> Result<UnitOutput, Error> {
         let start = context.start;
-        // The orders of a format 2 leader lack the number of epochs.
+        // A replayed unit may lack the number of epochs.
         let epochs = match (start.epochs, start.config.get(SCHEDULE_EPOCHS)) {
             (Some(epochs), _) => epochs,
             (None, Some(Value::Int(epochs))) => *epochs as u32,

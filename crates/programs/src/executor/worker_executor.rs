@@ -35,8 +35,8 @@ pub trait Dataset: Send + Sync {
     /// Tells such a cache which steps a slot opens next.
     fn expect(&self, slot: u32, steps: &mut dyn Iterator<Item = UnitStep>);
 
-    /// Tells it to make room for a checkpoint of this size.
-    fn leave_room(&self, checkpoint_bytes: u64);
+    /// Tells it to free up space for a checkpoint of this size.
+    fn reserve_space(&self, checkpoint_bytes: u64);
 
     /// Tells it that a write did not fit. Returns whether it has freed more of the disk.
     fn give_way(&self) -> bool;
@@ -222,6 +222,8 @@ impl WorkerExecutor {
         let is_reloaded = visit.is_cut() && !result.is_loaded;
         let reloading = if is_reloaded { visit.spent(Phase::Loading) } else { Duration::ZERO };
         locked(&self.save_costs).insert(hosting.slot, visit.spent(Phase::Saving) + reloading);
+        let file_order = result.folder.as_ref().map(|folder| &folder.file_order);
+        output.file_order = file_order.filter(|order| order.len() > 1).cloned();
         if let Some(folder) = result.folder.filter(|_| visit.has_route()) {
             let Header { reports, has_ended, mut metrics, .. } = folder.header;
             visit.restore_metrics(&mut metrics);
@@ -232,7 +234,6 @@ impl WorkerExecutor {
                 pruned: None,
             });
             output.reported = usable(metrics, &hosting).ok().filter(|_| !early);
-            output.file_order = Some(folder.file_order).filter(|order| order.len() > 1);
         }
         let metrics;
         (metrics, output.visit) = visit.finish(result.has_broken);

@@ -262,11 +262,11 @@ mod tests {
             }
         };
         expect(&[root.id()]);
-        let [mut member, mut stranger] = [root.id() as i32, 0].map(start);
+        let [mut member, mut outsider] = [root.id() as i32, 0].map(start);
         expect(&[root.id(), member.id()]);
         root.wait().unwrap();
         expect(&[member.id()]);
-        member.wait().and(stranger.wait()).unwrap();
+        member.wait().and(outsider.wait()).unwrap();
         expect(&[]);
     }
 }

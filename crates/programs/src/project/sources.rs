@@ -28,8 +28,8 @@ fn hash(path: &Path) -> Option<String> {
     Some(digest.to_string())
 }
 
-/// Whether a file still has the content that `expected` stands for. Studies stored by 0.3 hashed
-/// comments too.
+/// Whether a file still has the content that `expected` stands for. A stored digest may also be
+/// that of the whole file, with its comments.
 fn matches(path: &Path, expected: &str) -> bool {
     hash(path).is_some_and(|found| found == expected)
         || fs::read(path).is_ok_and(|bytes| Digest::of(&bytes).to_string() == expected)
@@ -73,7 +73,7 @@ impl Sources {
             .collect()
     }
 
-    /// Whether there are none, as in studies from before format 3.
+    /// Whether there are none. A stored study may have recorded none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

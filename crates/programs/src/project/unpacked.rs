@@ -1,5 +1,5 @@
 //! A node's copy of a study's code. It lies in a temporary folder for days, where a cleaner or a trial
-//! may damage it, so it is checked before each process.
+//! may corrupt it, so it is checked before each process.
 
 use super::{PREFIX, Unpack};
 use crate::listing::list;

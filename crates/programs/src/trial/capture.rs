@@ -14,7 +14,6 @@ use wallaby_contract::folder::{
     Attribution, CLOCK_TICK, CapturedEpoch, Listing, POLL, SaveWait, Scored,
 };
 use wallaby_contract::{Ahead, DENSE_EPOCHS, Files, Header, Occasion, Outcome, Report, Source};
-use wallaby_core::compat::Rule;
 use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::workload::ProgramKind;
@@ -74,7 +73,7 @@ impl TrialProcess {
         }
         let has_large =
             checkpoint.files.values().any(|content| matches!(content, Content::Large(_)));
-        if has_large && job.hosting.follows(Rule::Snapshots) && has_reliable_times(&folder) {
+        if has_large && has_reliable_times(&folder) {
             // Any write after this gets another time.
             std::thread::sleep(CLOCK_TICK);
             let open = self.process.open_files(true);
@@ -119,7 +118,7 @@ impl TrialProcess {
             None => self.reports.last_interval(),
         };
         let number = self.stored_epochs + 1;
-        let scored = self.judge(job, &checkpoint, (number, interval), is_doubtful, is_printed);
+        let scored = self.judge(&checkpoint, (number, interval), is_doubtful, is_printed);
         let may_be_paused = self.may_be_paused(job);
         if is_printed && may_be_paused && job.has(|it| it.may_end) {
             self.await_exit(job, storage, &mut checkpoint)?;
@@ -179,20 +178,22 @@ impl TrialProcess {
 
     fn judge(
         &mut self,
-        job: &Job<'_>,
         checkpoint: &Checkpoint,
         (number, interval): (u32, Option<[SystemTime; 2]>),
         is_doubtful: bool,
         is_printed: bool,
     ) -> Scored {
-        let may_save_late = is_printed && job.hosting.follows(Rule::TrialContract);
-        let epoch =
-            CapturedEpoch { number, folder: &self.listing, interval, is_doubtful, may_save_late };
-        let scored = self.scoring.judge_epoch(&epoch, |path| match checkpoint.files.get(path)? {
+        let epoch = CapturedEpoch {
+            number,
+            folder: &self.listing,
+            interval,
+            is_doubtful,
+            may_save_late: is_printed,
+        };
+        self.scoring.judge_epoch(&epoch, |path| match checkpoint.files.get(path)? {
             Content::Memory(bytes) => Some(Digest::of(bytes)),
             _ => None,
-        });
-        if job.hosting.follows(Rule::Snapshots) { scored } else { Scored::default() }
+        })
     }
 
     /// Leaves the process stopped.
@@ -221,15 +222,10 @@ impl TrialProcess {
             self.prints.skip(at_print);
             return Ok(captured(checkpoint, is_empty));
         }
-        let wait = self.prints.wait_after(Instant::now(), self.contract.terms(), at_print);
-        if self.prints.has_begun_late && !job.hosting.follows(Rule::TrialContract) {
-            self.reports.warn(
-                "the first epoch saved no files and a later one did: a save long after the printed \
-                 metric counts for the next epoch; save before printing".to_owned(),
-            );
+        let mut wait = self.prints.wait_after(Instant::now(), self.contract.terms(), at_print);
+        if is_preempted(job, storage) && self.prints.can_skip(&wait) {
+            return Ok(captured(checkpoint, true));
         }
-        let wait = wait.filter(|it| !(is_preempted(job, storage) && self.prints.can_skip(it)));
-        let Some(mut wait) = wait else { return Ok(captured(checkpoint, true)) };
         self.process.workspace.detach(job.hosting, &mut checkpoint, |it| storage.has_part(it))?;
         self.await_saves(job, &mut wait)?;
         self.freeze()?;
@@ -238,8 +234,7 @@ impl TrialProcess {
         if let Some(status) = self.process.status.filter(|it| !it.success()) {
             // It may have died in the middle of a save. After an error of its own, its value still counts.
             let error = self.process.failure(status);
-            let is_own =
-                matches!(error, Error::Failed(_)) && job.hosting.follows(Rule::TrialContract);
+            let is_own = matches!(error, Error::Failed(_));
             if after.has_truncated(&wait.before)
                 || after != wait.at_print && !is_own && self.grace.is_none()
             {
@@ -388,7 +383,6 @@ impl TrialProcess {
                 output,
             });
         }
-        let has_contract = job.hosting.follows(Rule::TrialContract);
         let at_report = self.at_report.take_if(|_| files == Files::Captured || header.has_ended);
         header.is_inexact |= at_report.as_ref().is_some_and(|it| it.checkpoint.header.is_inexact);
         let (checkpoint, scored) = match (files, at_report) {
@@ -404,24 +398,17 @@ impl TrialProcess {
             }
             (_, Some(at_report)) => {
                 let mut checkpoint = self.capture_files(job)?;
-                self.keep_overwritten(
-                    job,
-                    (&header, &output),
-                    at_report.checkpoint,
-                    &mut checkpoint,
-                );
+                self.keep_overwritten((&header, &output), at_report.checkpoint, &mut checkpoint);
                 (checkpoint, at_report.scored)
             }
             (_, None) => {
                 let checkpoint = self.capture_files(job)?;
                 let scored = if output.reported.is_some() {
                     let epoch = (header.reports, self.reports.last_interval());
-                    self.judge(job, &checkpoint, epoch, false, false)
+                    self.judge(&checkpoint, epoch, false, false)
                 } else {
-                    let at_exit = self
-                        .scoring
-                        .judge_exit(&self.listing)
-                        .filter(|_| header.has_ended && has_contract);
+                    let at_exit =
+                        self.scoring.judge_exit(&self.listing).filter(|_| header.has_ended);
                     output.completes_epoch = at_exit.map(|_| true);
                     at_exit.unwrap_or_default()
                 };
@@ -430,8 +417,7 @@ impl TrialProcess {
         };
         output.is_unscored = output.is_unscored.or(scored.is_unscored.then_some(true));
         output.has_late_save = (scored.has_late_save && output.reported.is_some()).then_some(true);
-        output.has_saves =
-            (has_contract && fault.is_none() && self.listing.has_saves()).then_some(true);
+        output.has_saves = (fault.is_none() && self.listing.has_saves()).then_some(true);
         output.failure = fault.map(|fault| Error::from(fault).into_failure(None));
         output.holds_slot = true;
         Ok(UnitResult { checkpoint: checkpoint.with_header(header), output })
@@ -440,7 +426,6 @@ impl TrialProcess {
     /// Keeps both versions of the files that have changed between the last report and the exit.
     fn keep_overwritten(
         &self,
-        job: &Job<'_>,
         (header, output): (&Header, &ProgramOutput),
         mut at_report: Checkpoint,
         at_exit: &mut Checkpoint,
@@ -452,11 +437,10 @@ impl TrialProcess {
             && self.reports.uses_channel()
         {
             at_report.files.retain(|path, then| {
-                !at_exit.files.get(path).is_some_and(|now| {
-                    let by_stamp =
-                        job.hosting.follows(Rule::Snapshots).then(|| then.is_untouched(now));
-                    by_stamp.flatten().unwrap_or_else(|| now.equals(then))
-                })
+                !at_exit
+                    .files
+                    .get(path)
+                    .is_some_and(|now| then.is_untouched(now).unwrap_or_else(|| now.equals(then)))
             });
             at_exit.overwritten = at_report.files;
         }

@@ -20,7 +20,6 @@ use std::path::PathBuf;
 use std::time::Instant;
 use wallaby_contract::folder::{Leftover, Listing, PrintHistory, SaveDetector};
 use wallaby_contract::{Contract, Fault, Report, Start, StartFolder, Terms, Unit};
-use wallaby_core::compat::Rule;
 use wallaby_core::spec::EPOCHS;
 use wallaby_core::unit::Discard;
 use wallaby_core::workload::ProgramKind;
@@ -123,19 +122,13 @@ fn resuming_variables(job: &Job<'_>, epochs: u32) -> Variables {
     let hosting = job.hosting;
     let mut all = Vec::new();
     all.extend(job.donor().map(|donor| ("WALLABY_DONOR", donor.to_string())));
-    if job.resumes() && hosting.follows(Rule::ExactResume) {
-        all.push(("WALLABY_EXACT_RESUME", "1".to_owned()));
-    }
-    if hosting.follows(Rule::Snapshots) {
-        let resumes =
-            if job.resumes_latest() { "latest".to_owned() } else { job.resumes().to_string() };
-        let budget = hosting.progress().map_or(epochs.into(), |axis| axis.mark(epochs));
-        let has_budget =
-            epochs < *EPOCHS.end() || !hosting.follows(Rule::TrialContract) || hosting.is_dynamic();
-        all.push(("WALLABY_RESUMES", resumes));
-        all.extend(has_budget.then(|| ("WALLABY_BUDGET", budget.to_string())));
-        all.extend(hosting.progress().map(|axis| ("WALLABY_PROGRESS", axis.name.clone())));
-    }
+    let resumes =
+        if job.resumes_latest() { "latest".to_owned() } else { job.resumes().to_string() };
+    let budget = hosting.progress().map_or(epochs.into(), |axis| axis.mark(epochs));
+    let has_budget = epochs < *EPOCHS.end() || hosting.is_dynamic();
+    all.push(("WALLABY_RESUMES", resumes));
+    all.extend(has_budget.then(|| ("WALLABY_BUDGET", budget.to_string())));
+    all.extend(hosting.progress().map(|axis| ("WALLABY_PROGRESS", axis.name.clone())));
     all.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
 }
 

@@ -12,7 +12,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use wallaby_contract::folder::{CLOCK_TICK, LARGE_BYTES_MIN, is_log};
 use wallaby_contract::{Header, Occasion};
-use wallaby_core::compat::Rule;
 use wallaby_core::curve::Point;
 use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
@@ -181,8 +180,7 @@ impl TrialProcess {
             || job.hosting.never_prunes
             || job.resumes_latest();
         checkpoint.header.occasion == Some(Occasion::Change)
-            || job.hosting.follows(Rule::Snapshots)
-                && self.blocked.is_some()
+            || self.blocked.is_some()
                 && self.preemption == Preemption::None
                 && may_return
                 && bytes >= BACKGROUND_BYTES_MIN

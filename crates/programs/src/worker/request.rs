@@ -7,7 +7,6 @@ use crate::workspace::Workspace;
 use crate::{Error, Hosting, Job, interrupted};
 use serde_json::{Value as Json, json};
 use std::fs;
-use wallaby_core::compat::Rule;
 use wallaby_core::workload::ProgramKind;
 
 /// What the names of staged validation data start with. They stay as long as the process.
@@ -47,7 +46,6 @@ impl Worker {
             "donor": job.donor(),
             "validation": [],
             "closes_epoch": hosting.closes_epoch,
-            "complete_state": hosting.follows(Rule::CompleteState),
             "state": state.transpose()?,
             "generators": self.generators.take(),
             "loaded": loaded,

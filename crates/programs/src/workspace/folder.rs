@@ -13,7 +13,6 @@ use std::path::Path;
 use std::sync::Arc;
 use wallaby_contract::folder::{CLOCK_TICK, LARGE_BYTES_MIN};
 use wallaby_contract::{Layout, Link};
-use wallaby_core::compat::Rule;
 use wallaby_core::ids::Digest;
 use wallaby_core::unit::Failure;
 
@@ -39,11 +38,7 @@ impl Workspace {
         };
         walk.add_folder(&folder, "").map_err(capture_failed)?;
         checkpoint.files = walk.files;
-        checkpoint.has_stable_layout =
-            hosting.follows(Rule::Snapshots) || hosting.hops_with_folder();
-        if hosting.follows(Rule::ExactResume) || hosting.hops_with_folder() {
-            checkpoint.header.layout = walk.layout;
-        }
+        checkpoint.header.layout = walk.layout;
         checkpoint.file_order =
             times::order(&root, &checkpoint.header.layout.paths(checkpoint.files.keys()));
         Ok(walk.skipped)
