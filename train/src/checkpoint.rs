@@ -110,7 +110,7 @@ impl<'a> Checkpoint<'a> {
         let file = SafeTensors::deserialize(bytes).map_err(unreadable)?;
         let tensors: BTreeMap<_, _> = file.tensors().into_iter().collect();
         if digest(&header, &tensors) != header.digest {
-            return Err(CheckpointError::Damaged);
+            return Err(CheckpointError::Corrupt);
         }
         Ok(Self { header, tensors })
     }

@@ -23,7 +23,7 @@ pub enum ConformanceError {
     Search(&'static str),
     /// The family is not deterministic: equal units gave different checkpoints or metrics.
     #[error("{0} twice gave two results, expected one")]
-    Unsteady(&'static str),
+    Nondeterministic(&'static str),
     /// Validation does not report the metrics of the problem.
     #[error("validation reports {found:?}, expected {expected:?}, all finite")]
     Metrics {
@@ -42,10 +42,10 @@ pub enum ConformanceError {
     },
     /// A corrupt checkpoint was accepted.
     #[error("a state corrupted at byte {0} was restored, expected UnitError::BadState")]
-    DamageAccepted(usize),
+    CorruptionAccepted(usize),
     /// Not every batch was reported.
     #[error("{step} told of {done} batches of {expected}, expected batch_done after each of them")]
-    BatchesUntold {
+    BatchesUnreported {
         /// Training or validation.
         step: &'static str,
         /// The number of batches reported.
@@ -184,12 +184,12 @@ impl Trial<'_> {
             threads.into_iter().map(|thread| thread.join()).collect()
         });
         if together.iter().any(|result| !matches!(result, Ok(Ok(state)) if *state == alone)) {
-            return Err(ConformanceError::Unsteady("training"));
+            return Err(ConformanceError::Nondeterministic("training"));
         }
         let unit = self.unit(2, Some(&alone.state));
         let validate = || self.family.validate(&unit, &self.partitions[0]);
         if validate()? != validate()? {
-            return Err(ConformanceError::Unsteady("validation"));
+            return Err(ConformanceError::Nondeterministic("validation"));
         }
         Ok(())
     }
@@ -227,7 +227,7 @@ impl Trial<'_> {
             for corrupt in [&state[..offset], &changed] {
                 let result = self.train(1, Some(corrupt));
                 if !matches!(result, Err(UnitError::BadState { .. })) {
-                    return Err(ConformanceError::DamageAccepted(offset));
+                    return Err(ConformanceError::CorruptionAccepted(offset));
                 }
             }
         }
@@ -248,7 +248,7 @@ impl Trial<'_> {
         let done = completed.done();
         let expected = completed.expected();
         if done == 0 || done != expected {
-            return Err(ConformanceError::BatchesUntold { step, done, expected });
+            return Err(ConformanceError::BatchesUnreported { step, done, expected });
         }
         stopped.stop();
         let ended = run(&Unit { progress: &stopped, ..unit });
@@ -258,7 +258,7 @@ impl Trial<'_> {
             return Err(ConformanceError::StopIgnored(step));
         }
         if run(&unit)? != result {
-            return Err(ConformanceError::Unsteady(step));
+            return Err(ConformanceError::Nondeterministic(step));
         }
         Ok(())
     }

@@ -56,8 +56,6 @@ pub struct Device {
     rows: Option<Arc<GpuRowCache>>,
     /// For a GPU: the memory that its units' models share.
     models: Option<Arc<Memory>>,
-    /// See [`Devices::tuned`].
-    pub(crate) is_tuned: bool,
 }
 
 impl Device {
@@ -68,7 +66,6 @@ impl Device {
             inner: burn::tensor::Device::flex(),
             rows: None,
             models: None,
-            is_tuned: false,
         }
     }
 
@@ -191,13 +188,6 @@ impl Devices {
             DeviceKind::Cpu => cores(),
             _ => self.count() * (cores() / self.count()).clamp(1, share::SLOTS),
         }
-    }
-
-    /// The same devices, on which the built-in networks follow
-    /// [`Rule::TunedKernels`](wallaby_core::compat::Rule::TunedKernels) if `is_tuned`.
-    #[must_use]
-    pub fn tuned(self, is_tuned: bool) -> Self {
-        Self(self.0.into_iter().map(|device| Device { is_tuned, ..device }).collect())
     }
 }
 

@@ -1,5 +1,5 @@
 //! What a node needs to run a study: the executor for model families, the study's data, and the memory
-//! that all studies share. Internal to Wallaby, and not covered by its compatibility promise.
+//! that all studies share.
 
 mod cached_shards;
 mod family_executor;

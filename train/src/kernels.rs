@@ -14,8 +14,8 @@ pub(crate) mod product;
 pub(crate) mod recurrence;
 pub(crate) mod sequence;
 pub(crate) mod sparse;
+pub(crate) mod subnormals;
 pub(crate) mod tiles;
-pub(crate) mod tuning;
 pub(crate) mod vector;
 
 #[cfg(test)]

@@ -12,7 +12,6 @@
 mod cache;
 pub mod checkpoint;
 pub mod conformance;
-mod deprecated;
 pub mod device;
 #[doc(hidden)]
 pub mod executor;

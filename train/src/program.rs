@@ -1,7 +1,7 @@
 //! The only part of this crate that knows `wallaby_programs`.
 //!
 //! User code is declared by [`ProgramKind`], and runs on that crate's executors. [`Program`] and
-//! [`Workers`] are released names that show it as a [`Family`], for the registry and for users' own
+//! [`Workers`] show it as a [`Family`], for the registry and for users' own
 //! families that wrap one. `hosted` hands a study's data to those executors.
 
 pub(crate) mod hosted;

@@ -73,7 +73,7 @@ impl Registry {
         self.get(kind.family())?.is_built_in_program().then_some(kind)
     }
 
-    /// Whether the study starts user code. Format 2 did not store this for a user's own family, so
+    /// Whether the study starts user code. A stored study may not say so for a user's own family, so
     /// the specification alone cannot tell.
     #[doc(hidden)]
     pub fn runs_user_code(&self, spec: &Spec) -> bool {

@@ -20,14 +20,7 @@ pub(crate) fn trained(
     all_rows: &Partition,
     passes: usize,
 ) -> Metrics {
-    trained_on(
-        crate::Devices::cpu().tuned(true).first(),
-        family,
-        overrides,
-        problem,
-        all_rows,
-        passes,
-    )
+    trained_on(crate::Devices::cpu().first(), family, overrides, problem, all_rows, passes)
 }
 
 /// The same on a device.

@@ -48,7 +48,7 @@ pub enum CheckpointError {
     },
     /// The checkpoint is corrupt.
     #[error("the content does not match its digest")]
-    Damaged,
+    Corrupt,
     /// The checkpoint could not be serialised.
     #[error("cannot be written: {0}")]
     Unwritable(String),

@@ -42,9 +42,7 @@ fn check<A: Architecture>(
 ) {
     let family = Neural(architecture);
     let case = format!("{} {settings:?}", family.name());
-    let on = |device: &Device| {
-        train(&family, &Device { is_tuned: true, ..device.clone() }, settings, data).unwrap()
-    };
+    let on = |device: &Device| train(&family, device, settings, data).unwrap();
     let (cpu_trained, cpu_loss) = on(&Device::cpu());
     let ((trained, loss), activity) = activity::record(|| on(gpu));
     assert!(!activity.launches.is_empty() && activity.has_all_loops(), "{case}: {activity:?}");

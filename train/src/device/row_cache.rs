@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn least_recently_used_is_evicted_and_oversized_is_not_cached() {
         let device = Device::flex();
-        // Room for 20 rows of two values.
+        // Space for 20 rows of two values.
         let cache = GpuRowCache::new(160);
         let get = |digest, rows| {
             let (problem, partition) = synthetic::classification(3, rows, 2, 2);

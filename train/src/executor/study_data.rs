@@ -37,7 +37,7 @@ pub struct StudyData {
     /// Set if its shards stay in an object store.
     pub cached: Option<CachedShards>,
     /// What was first found wrong with each unusable shard. After that it is only missing.
-    pub damage: Mutex<BTreeMap<Digest, String>>,
+    pub corruption: Mutex<BTreeMap<Digest, String>>,
 }
 
 /// The input data of a computation.
@@ -152,16 +152,16 @@ impl StudyData {
         progress: &Progress,
     ) -> Result<Vec<(String, PathBuf)>, Failure> {
         let verify = |shard: &Shard| {
-            let known = || self.damage.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Err(damage) = self.check(shard) {
-                let damage = known().entry(shard.blob.digest).or_insert(damage).clone();
-                tracing::warn!(damage, "restoring a shard from its source");
+            let known = || self.corruption.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Err(corruption) = self.check(shard) {
+                let corruption = known().entry(shard.blob.digest).or_insert(corruption).clone();
+                tracing::warn!(corruption, "restoring a shard from its source");
                 // Remove it, or this node would keep offering it. For a user's file this only
                 // removes the link.
                 self.store.remove(shard.blob.digest)?;
                 let restored = (self.source)(shard.blob.digest).and_then(|()| self.check(shard));
                 restored.map_err(|_| {
-                    Failure::DataUnusable(format!("{damage}, and no intact copy was found"))
+                    Failure::DataUnusable(format!("{corruption}, and no intact copy was found"))
                 })?;
             }
             known().remove(&shard.blob.digest);
@@ -213,14 +213,14 @@ impl StudyData {
     /// The source is unavailable too, or the store fails.
     pub fn rows(&self, blob: Blob) -> Result<Rows, Failure> {
         self.memory.rows(blob, |hold| {
-            let damage = match self.open_stored(blob.digest, hold) {
+            let corruption = match self.open_stored(blob.digest, hold) {
                 Ok(rows) => return Ok(rows),
                 Err(PartitionError::Store(error)) => return Err(error.into()),
-                Err(PartitionError::Unusable(damage)) => damage,
+                Err(PartitionError::Unusable(corruption)) => corruption,
             };
             let digest = blob.digest;
-            tracing::warn!(%digest, damage, "rebuilding a partition from its source");
-            let unusable = |why: &str| Failure::DataUnusable(format!("{damage}; {why}"));
+            tracing::warn!(%digest, corruption, "rebuilding a partition from its source");
+            let unusable = |why: &str| Failure::DataUnusable(format!("{corruption}; {why}"));
             (self.source)(digest).map_err(|why| unusable(&why))?;
             self.open_stored(digest, hold).map_err(|error| match error {
                 PartitionError::Store(error) => error.into(),
@@ -235,7 +235,7 @@ impl StudyData {
         hold: bool,
     ) -> Result<Box<dyn PartitionRows>, PartitionError> {
         let file = self.store.open(digest).map_err(|error| match error {
-            StoreError::Unusable(damage) => PartitionError::Unusable(damage),
+            StoreError::Unusable(corruption) => PartitionError::Unusable(corruption),
             error => PartitionError::Store(error),
         })?;
         open_partition(file, digest.0, hold).or_else(|error| {

@@ -4,10 +4,9 @@
 //! sum across a vector.
 
 use super::dense::dense;
-use super::exponential::{exp, fused_exp};
+use super::exponential::fused_exp;
 use super::operation::{BackwardPass, apply};
 use super::product::{Matrix, multiply};
-use super::tuning::is_tuned;
 use super::vector::{add, update, vectorized};
 use burn::nn::attention::MultiHeadAttention;
 use burn::tensor::Tensor;
@@ -117,15 +116,8 @@ fn softmax_columns(scores: &mut [f32], scale: f32, scratch: &mut [f32]) {
             for row in scores.chunks_exact_mut(columns) {
                 update(row, [largest], |score, [largest]| (score - largest) * scale);
             }
-            if is_tuned() {
-                for score in scores.iter_mut() {
-                    *score = fused_exp(*score);
-                }
-            } else {
-                // Weights below e⁻³⁰ change no sum, and their products would be slow subnormals.
-                for score in scores.iter_mut() {
-                    *score = if *score < -30.0 { 0.0 } else { exp(*score) };
-                }
+            for score in scores.iter_mut() {
+                *score = fused_exp(*score);
             }
             for row in scores.chunks_exact(columns) {
                 add(sums, row);

@@ -44,10 +44,7 @@ pub(super) fn assert_same<const D: usize, const E: usize>(
     input: &Tensor<E>,
     module: &impl Module,
 ) {
-    for is_on in [false, true] {
-        let found = super::tuning::tuned(is_on, || results(found(), input, module));
-        assert_same_results(found, results(expected(), input, module));
-    }
+    assert_same_results(results(found(), input, module), results(expected(), input, module));
 }
 
 /// An output's shape, and its values followed by all gradients.

@@ -27,7 +27,7 @@ pub(crate) fn exp(x: f32) -> f32 {
     (series * r * r + r + 1.0) * power * underflow_mask
 }
 
-/// [`exp`] for the tuned kernels, in a third of the operations. It saturates at e⁻⁴⁰ and e⁴⁰.
+/// [`exp`] with fused multiply-adds, in a third of the operations. It saturates at e⁻⁴⁰ and e⁴⁰.
 #[inline(always)]
 pub(crate) fn fused_exp(x: f32) -> f32 {
     let x = x.clamp(-40.0, 40.0);
@@ -40,17 +40,14 @@ pub(crate) fn fused_exp(x: f32) -> f32 {
 
 /// The logistic function. It saturates at e⁻⁴⁰, so that products of gates do not become subnormal.
 #[inline(always)]
-pub(crate) fn sigmoid<const TUNED: bool>(x: f32) -> f32 {
-    if TUNED {
-        return 1.0 / (1.0 + fused_exp(-x));
-    }
-    1.0 / (1.0 + exp(if x < -40.0 { 40.0 } else { -x }))
+pub(crate) fn sigmoid(x: f32) -> f32 {
+    1.0 / (1.0 + fused_exp(-x))
 }
 
 /// The hyperbolic tangent, with an absolute error below 3e-7.
 #[inline(always)]
-pub(crate) fn tanh<const TUNED: bool>(x: f32) -> f32 {
-    2.0 * sigmoid::<TUNED>(2.0 * x) - 1.0
+pub(crate) fn tanh(x: f32) -> f32 {
+    2.0 * sigmoid(2.0 * x) - 1.0
 }
 
 #[cfg(test)]
@@ -59,11 +56,6 @@ mod tests {
 
     #[test]
     fn gates_are_accurate_and_propagate_nan() {
-        check_gates(sigmoid::<false>, tanh::<false>);
-        check_gates(sigmoid::<true>, tanh::<true>);
-    }
-
-    fn check_gates(sigmoid: fn(f32) -> f32, tanh: fn(f32) -> f32) {
         for x in (-10_000..=10_000).map(|at| at as f32 * 0.01).chain([f32::MAX, f32::MIN]) {
             assert!((f64::from(tanh(x)) - libm::tanh(x.into())).abs() < 3e-7, "{x}");
             let expected = 1.0 / (1.0 + libm::exp(-f64::from(x)));

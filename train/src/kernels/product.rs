@@ -1,7 +1,6 @@
 //! Matrix multiplication over slices. The only place that calls the GEMM library.
 
 use super::tiles::{Axis, Output, Product, transpose};
-use super::tuning::is_tuned;
 
 /// A strided matrix view of a slice.
 #[derive(Debug, Clone, Copy)]
@@ -61,7 +60,7 @@ fn span(rows: usize, columns: usize, [row, column]: [usize; 2]) -> usize {
     if rows == 0 || columns == 0 { 0 } else { (rows - 1) * row + (columns - 1) * column + 1 }
 }
 
-/// The tuned product. A value of the left matrix is at the sum of an offset from each axis.
+/// The product in register tiles. A value of the left matrix is at the sum of an offset from each axis.
 pub(crate) fn multiply_indirect(
     left: &[f32],
     [rows, terms]: [Axis<'_>; 2],
@@ -75,7 +74,7 @@ pub(crate) fn multiply_indirect(
 
 /// Appends `left × right` to `to`, with `bias` added to each row unless it is empty.
 pub(crate) fn append_product(left: Matrix<'_>, right: Matrix<'_>, bias: &[f32], to: &mut Vec<f32>) {
-    if is_tuned() && left.columns > 0 {
+    if left.columns > 0 {
         return multiply_indirect(left.numbers, left.axes(), right, Output::Appended { to, bias });
     }
     let start = to.len();
@@ -99,7 +98,7 @@ pub(crate) fn multiply(
     assert_eq!(left.columns, right.rows, "matrices without a product");
     // The library is faster for the gradient of a large layer's weights.
     let is_large_gradient = left.strides[1] > 1 && left.rows.min(right.columns) > 128;
-    if is_tuned() && left.columns > 0 && !is_large_gradient {
+    if left.columns > 0 && !is_large_gradient {
         let output = Output::Rows { to, step, accumulates: accumulate };
         return multiply_indirect(left.numbers, left.axes(), right, output);
     }

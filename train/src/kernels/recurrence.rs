@@ -3,7 +3,6 @@
 use super::exponential::{sigmoid, tanh};
 use super::operation::{BackwardPass, apply};
 use super::product::{Matrix, append_product, multiply};
-use super::tuning::is_tuned;
 use super::vector::{self, add, add_rows, vectorized};
 use burn::nn::Linear;
 use burn::tensor::Tensor;
@@ -61,14 +60,8 @@ impl RecurrentCell {
             recurrent_bias.val().into(),
         ];
         apply(operands, [steps, rows, units], |inputs| {
-            let (hidden, saved) = if is_tuned() {
-                layer.forward::<true>(inputs)
-            } else {
-                layer.forward::<false>(inputs)
-            };
-            let backward =
-                if is_tuned() { Layer::backward::<true> } else { Layer::backward::<false> };
-            (hidden, move |pass: BackwardPass<'_, 5>| backward(layer, pass, &saved))
+            let (hidden, saved) = layer.forward(inputs);
+            (hidden, move |pass: BackwardPass<'_, 5>| layer.backward(pass, &saved))
         })
     }
 }
@@ -90,7 +83,7 @@ struct SavedStep {
 }
 
 impl Layer {
-    fn forward<const TUNED: bool>(self, operands: [&[f32]; 5]) -> (Vec<f32>, Vec<SavedStep>) {
+    fn forward(self, operands: [&[f32]; 5]) -> (Vec<f32>, Vec<SavedStep>) {
         let [sequence, input_weight, input_bias, weight, bias] = operands;
         let Self { cell, rows, inputs, units } = self;
         let width = bias.len();
@@ -102,7 +95,7 @@ impl Layer {
         let mut saved = Vec::<SavedStep>::new();
         let mut recurrent = vec![0.0; rows * width];
         // An LSTM only adds the two terms of a gate, so the products can.
-        let is_summed = TUNED && cell == RecurrentCell::Lstm;
+        let is_summed = cell == RecurrentCell::Lstm;
         let mut input_bias = input_bias.to_vec();
         if is_summed {
             add(&mut input_bias, bias);
@@ -126,8 +119,8 @@ impl Layer {
                             add(recurrent, bias);
                         }
                         match cell {
-                            RecurrentCell::Gru => gru::<TUNED>(gates, recurrent, inner, state),
-                            RecurrentCell::Lstm => lstm::<TUNED>(gates, recurrent, inner, state),
+                            RecurrentCell::Gru => gru(gates, recurrent, inner, state),
+                            RecurrentCell::Lstm => lstm(gates, inner, state),
                         }
                     }
                 },
@@ -138,11 +131,7 @@ impl Layer {
         (hidden, saved)
     }
 
-    fn backward<const TUNED: bool>(
-        self,
-        pass: BackwardPass<'_, 5>,
-        saved: &[SavedStep],
-    ) -> [Vec<f32>; 5] {
+    fn backward(self, pass: BackwardPass<'_, 5>, saved: &[SavedStep]) -> [Vec<f32>; 5] {
         let BackwardPass {
             inputs: [sequence, input_weight, _, weight, bias],
             output,
@@ -187,14 +176,9 @@ impl Layer {
                             RecurrentCell::Gru => {
                                 gru_gradient(gates, inner, before, grad_hidden, to)
                             }
-                            RecurrentCell::Lstm => lstm_gradient::<TUNED>(
-                                gates,
-                                inner,
-                                before,
-                                grad_hidden,
-                                grad_cell,
-                                to,
-                            ),
+                            RecurrentCell::Lstm => {
+                                lstm_gradient(gates, inner, before, grad_hidden, grad_cell, to)
+                            }
                         }
                     }
                 },
@@ -249,16 +233,11 @@ fn split<const N: usize>(gates: &[f32], units: usize) -> [&[f32]; N] {
 
 /// One example's step: activates `gates`, which hold the input's term, and updates `hidden`.
 #[inline(always)]
-fn gru<const TUNED: bool>(
-    gates: &mut [f32],
-    recurrent: &[f32],
-    term: &mut [f32],
-    hidden: &mut [f32],
-) {
+fn gru(gates: &mut [f32], recurrent: &[f32], term: &mut [f32], hidden: &mut [f32]) {
     let units = hidden.len();
     let (gates, new) = gates.split_at_mut(2 * units);
     for (gate, term) in gates.iter_mut().zip(recurrent) {
-        *gate = sigmoid::<TUNED>(*gate + term);
+        *gate = sigmoid(*gate + term);
     }
     term.copy_from_slice(&recurrent[2 * units..]);
     let (reset, update) = gates.split_at(units);
@@ -266,34 +245,26 @@ fn gru<const TUNED: bool>(
         *new += reset * term;
     }
     for new in new.iter_mut() {
-        *new = tanh::<TUNED>(*new);
+        *new = tanh(*new);
     }
     for ((hidden, new), update) in hidden.iter_mut().zip(&*new).zip(update) {
         *hidden = new + update * (*hidden - new);
     }
 }
 
-/// As [`gru`]; also updates `cell`.
+/// As [`gru`], but `gates` hold the sum of both terms; also updates `cell`.
 #[inline(always)]
-fn lstm<const TUNED: bool>(
-    gates: &mut [f32],
-    recurrent: &[f32],
-    cell: &mut [f32],
-    hidden: &mut [f32],
-) {
+fn lstm(gates: &mut [f32], cell: &mut [f32], hidden: &mut [f32]) {
     let units = hidden.len();
-    if !TUNED {
-        add(gates, recurrent);
-    }
     let (gates, new) = gates.split_at_mut(3 * units);
     for forget in gates[2 * units..].iter_mut() {
         *forget += FORGET_BIAS;
     }
     for gate in gates.iter_mut() {
-        *gate = sigmoid::<TUNED>(*gate);
+        *gate = sigmoid(*gate);
     }
     for new in new.iter_mut() {
-        *new = tanh::<TUNED>(*new);
+        *new = tanh(*new);
     }
     let [input, output, forget] = split(gates, units);
     for ((cell, forget), (input, new)) in cell.iter_mut().zip(forget).zip(input.iter().zip(&*new)) {
@@ -301,7 +272,7 @@ fn lstm<const TUNED: bool>(
     }
     hidden.copy_from_slice(cell);
     for (hidden, output) in hidden.iter_mut().zip(output) {
-        *hidden = output * tanh::<TUNED>(*hidden);
+        *hidden = output * tanh(*hidden);
     }
 }
 
@@ -331,7 +302,7 @@ fn gru_gradient(
 
 /// As [`gru_gradient`]. `grad_cell` becomes the gradient of the previous cell state, `before`.
 #[inline(always)]
-fn lstm_gradient<const TUNED: bool>(
+fn lstm_gradient(
     gates: &[f32],
     cell: &[f32],
     before: &[f32],
@@ -346,7 +317,7 @@ fn lstm_gradient<const TUNED: bool>(
     let (grad_forget, grad_new) = to.split_at_mut(units);
     // It holds the squashed cell state at first.
     for (squashed, cell) in grad_output.iter_mut().zip(cell) {
-        *squashed = tanh::<TUNED>(*cell);
+        *squashed = tanh(*cell);
     }
     vector::update(grad_cell, [grad_hidden, output, grad_output], |dc, [dh, o, s]| {
         dc + dh * o * (1.0 - s * s)

@@ -1,7 +1,6 @@
 //! Operations along the middle axis of `[examples, steps, features]`.
 
 use super::operation::{BackwardPass, apply, is_on_cpu};
-use super::tuning::is_tuned;
 use super::vector::{add, add_rows, column_sums};
 use burn::tensor::Tensor;
 
@@ -10,9 +9,6 @@ pub(crate) fn mean_pool(input: Tensor<3>) -> Tensor<2> {
     #[cfg(feature = "gpu-common")]
     if super::gpu::holds(&input) {
         return super::gpu::sum::mean_pool(input);
-    }
-    if !is_tuned() {
-        return input.mean_dim(1).flatten(1, 2);
     }
     let [examples, steps, features] = input.dims();
     let scaled = move |values: Vec<f32>| -> Vec<f32> {
@@ -38,9 +34,6 @@ pub(crate) fn add_positions(input: Tensor<3>, positions: Tensor<2>) -> Tensor<3>
     #[cfg(feature = "gpu-common")]
     if super::gpu::holds(&input) {
         return super::gpu::sum::add_positions(input, positions);
-    }
-    if !is_tuned() {
-        return input + positions.unsqueeze();
     }
     let shape = input.dims();
     apply([input.into(), positions.into()], shape, |[input, positions]| {

@@ -1,4 +1,4 @@
-//! The matrix product of the tuned kernels, in register tiles.
+//! A matrix product in register tiles.
 //!
 //! Each output is one chain of multiply-adds in the order of its terms, so its bits depend on
 //! neither the vector width nor the block sizes. The left matrix is read in place through offsets,

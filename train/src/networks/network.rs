@@ -51,7 +51,8 @@ pub trait Architecture: Send + Sync {
         ""
     }
 
-    /// Whether it has the tuned kernels. A user's network always computes as burn does.
+    /// Whether it flushes subnormals on the CPU, and predicts in batches that fit the caches. A user's
+    /// network always computes as burn does.
     #[doc(hidden)]
     fn is_built_in(&self) -> bool {
         false

@@ -1,7 +1,7 @@
 //! Turns an architecture into a family: the training and validation that all networks share.
 
 use crate::family::{Family, Metrics, Trained, Unit};
-use crate::kernels::tuning;
+use crate::kernels::subnormals;
 use crate::networks::weights;
 use crate::optimization::loss;
 use crate::optimization::recipe::Recipe;
@@ -22,8 +22,11 @@ pub struct Neural<A>(pub A);
 
 impl<A: Architecture> Neural<A> {
     fn compute<T>(&self, unit: &Unit<'_>, work: impl FnOnce() -> T) -> T {
-        let is_cpu = unit.device.kind() == DeviceKind::Cpu;
-        tuning::tuned(unit.device.is_tuned && is_cpu && self.0.is_built_in(), work)
+        if self.0.is_built_in() && unit.device.kind() == DeviceKind::Cpu {
+            subnormals::flushed(work)
+        } else {
+            work()
+        }
     }
 }
 

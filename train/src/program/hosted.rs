@@ -72,7 +72,7 @@ impl Dataset for StudyData {
         }
     }
 
-    fn leave_room(&self, checkpoint_bytes: u64) {
+    fn reserve_space(&self, checkpoint_bytes: u64) {
         self.cached.as_ref().inspect(|cached| cached.reader.expect_save(checkpoint_bytes));
     }
 

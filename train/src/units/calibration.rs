@@ -53,15 +53,12 @@ mod tests {
         let (family, (problem, rows)) = (Neural(Resnet), testing::bars(1, 32));
         let config = complete(&family.parameters(), &[("batch_size".into(), 32.into())].into());
         let hosting = &Hosting { closes_epoch: true, ..Hosting::NONE.clone() };
-        for is_tuned in [true, false] {
-            let (devices, progress) = (Devices::cpu().tuned(is_tuned), Progress::default());
-            let first =
-                Unit::first(&config, &problem, Seed::of_study(1), devices.first(), &progress);
-            let state = family.train(&Unit { hosting, ..first }, &rows).unwrap().state;
-            let next = Unit { state: Some(&state), ..first };
-            let trained = family.train(&next, &rows).unwrap().metrics["loss"];
-            let validated = family.validate(&next, &rows).unwrap()["loss"];
-            assert_eq!((trained - validated).abs() < 1e-4, is_tuned, "{trained}, {validated}");
-        }
+        let (devices, progress) = (Devices::cpu(), Progress::default());
+        let first = Unit::first(&config, &problem, Seed::of_study(1), devices.first(), &progress);
+        let state = family.train(&Unit { hosting, ..first }, &rows).unwrap().state;
+        let next = Unit { state: Some(&state), ..first };
+        let trained = family.train(&next, &rows).unwrap().metrics["loss"];
+        let validated = family.validate(&next, &rows).unwrap()["loss"];
+        assert!((trained - validated).abs() < 1e-4, "{trained}, {validated}");
     }
 }

@@ -3,11 +3,10 @@
 
 use crate::checkpoint::restore;
 use crate::device::activity::download;
-use crate::kernels::tuning::is_tuned;
 use crate::networks::weights;
 use crate::units::batch_source::BatchSource;
 use crate::units::memory;
-use crate::{Architecture, Mode, Network, Unit, UnitError};
+use crate::{Architecture, DeviceKind, Mode, Network, Unit, UnitError};
 use burn::tensor::Tensor;
 use wallaby_data::{Inputs, PartitionRows};
 
@@ -18,7 +17,7 @@ const BATCH_ROWS: usize = 1024;
 /// from the machine's memory, since the predictions would then depend on that.
 const BATCH_VALUES: usize = 1 << 24;
 
-/// With the tuned kernels, a batch's activations stay in the CPU's caches.
+/// In a built-in network, a batch's activations stay in the CPU's caches.
 const CACHED_VALUES: usize = 1 << 20;
 const CACHED_ROWS_MIN: usize = 16;
 
@@ -41,7 +40,7 @@ pub(crate) fn outputs<A: Architecture>(
     let values_per_row =
         example_values(&unit.problem.inputs).max(activations.try_into().unwrap_or(usize::MAX));
     let mut batch_rows = batch_rows(values_per_row);
-    if is_tuned() {
+    if architecture.is_built_in() && unit.device.kind() == DeviceKind::Cpu {
         batch_rows = batch_rows.min((CACHED_VALUES / values_per_row.max(1)).max(CACHED_ROWS_MIN));
     }
     let examples = BatchSource::new(partition, unit, &device)?;

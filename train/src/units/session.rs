@@ -116,7 +116,7 @@ impl<N: Network> TrainingSession<N> {
         if !total.is_finite() {
             return Err(self.diverged("loss"));
         }
-        if unit.device.is_tuned && unit.hosting.closes_epoch {
+        if unit.hosting.closes_epoch {
             self.network =
                 calibrated(self.network, &self.optimizer, &examples, batches, unit.progress)?;
         }

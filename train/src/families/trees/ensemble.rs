@@ -44,7 +44,7 @@ pub(super) fn is_ensemble(state: &[u8]) -> bool {
 
 /// The verified segments of a checkpoint; at least one.
 pub(super) fn read(state: &[u8]) -> Result<Vec<Segment<'_>>, CheckpointError> {
-    split(state).ok_or(CheckpointError::Damaged)
+    split(state).ok_or(CheckpointError::Corrupt)
 }
 
 fn split(state: &[u8]) -> Option<Vec<Segment<'_>>> {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 /// One model of the trees of all segments, with the objective and the intercept of the first.
 pub(super) fn export(segments: &[Segment<'_>]) -> Result<Vec<u8>, CheckpointError> {
-    let first = segments.first().ok_or(CheckpointError::Damaged)?.decode()?;
+    let first = segments.first().ok_or(CheckpointError::Corrupt)?.decode()?;
     let header = first.encode(ModelFormat::XgboostJson).map_err(unwritable)?;
     let mut header: Value = serde_json::from_slice(&header).map_err(unwritable)?;
     let intercepts = take_intercepts(&mut header).ok_or_else(|| unwritable("no intercept"))?;

@@ -3,7 +3,6 @@
 //! Source: Ioffe and Szegedy, Batch Normalization (ICML 2015), section 3.
 
 use crate::kernels::operation::{BackwardPass, Operand, apply};
-use crate::kernels::tuning::is_tuned;
 use crate::kernels::vector::{append, column_sums, mask_inactive, relu, update, vectorized};
 use burn::nn::BatchNorm;
 use burn::tensor::Tensor;
@@ -155,27 +154,14 @@ fn striped(values: &[f32]) -> Vec<f32> {
 /// The mean and the variance of each channel.
 fn moments(images: &[f32], channels: usize) -> [Vec<f32>; 2] {
     let inverse_count = channels as f32 / images.len() as f32;
-    if is_tuned() {
-        // One pass, around the first pixels' mean so that little cancels.
-        let first = &images[..images.len().min(SUMMED * STRIPE.next_multiple_of(channels))];
-        let share = channels as f32 / first.len() as f32;
-        let mut means: Vec<f32> =
-            column_sums(first, channels).iter().map(|sum| sum * share).collect();
-        let [offsets, mut variances] = sums(images, images, &means, |_, x| [x, x * x]);
-        for ((mean, variance), offset) in means.iter_mut().zip(&mut variances).zip(offsets) {
-            let offset = offset * inverse_count;
-            (*mean, *variance) =
-                (*mean + offset, relu(*variance * inverse_count - offset * offset));
-        }
-        return [means, variances];
-    }
-    let [mut means, _] = sums(images, images, &vec![0.0; channels], |x, _| [x, 0.0]);
-    for sum in means.iter_mut() {
-        *sum *= inverse_count;
-    }
-    let [mut variances, _] = sums(images, images, &means, |_, x| [x * x, 0.0]);
-    for sum in variances.iter_mut() {
-        *sum *= inverse_count;
+    // One pass, around the first pixels' mean so that little cancels.
+    let first = &images[..images.len().min(SUMMED * STRIPE.next_multiple_of(channels))];
+    let share = channels as f32 / first.len() as f32;
+    let mut means: Vec<f32> = column_sums(first, channels).iter().map(|sum| sum * share).collect();
+    let [offsets, mut variances] = sums(images, images, &means, |_, x| [x, x * x]);
+    for ((mean, variance), offset) in means.iter_mut().zip(&mut variances).zip(offsets) {
+        let offset = offset * inverse_count;
+        (*mean, *variance) = (*mean + offset, relu(*variance * inverse_count - offset * offset));
     }
     [means, variances]
 }

@@ -1,5 +1,5 @@
 //! Convolution as a matrix product, a cached band of patches at a time, with its bias, max pooling and
-//! ReLU in the same operation. The tuned product reads patches in place; the other needs im2col.
+//! ReLU in the same operation. The product reads patches in place, without im2col.
 //!
 //! Behind a max pooling, at most a quarter of the gradient is nonzero, and the backward products are
 //! sparse.
@@ -8,10 +8,9 @@ use super::patches::Patches;
 use super::pooling;
 use crate::Activation;
 use crate::kernels::operation::{BackwardPass, apply};
-use crate::kernels::product::{Matrix, append_product, multiply, multiply_indirect};
+use crate::kernels::product::{Matrix, multiply, multiply_indirect};
 use crate::kernels::sparse::Sparse;
 use crate::kernels::tiles::{Axis, Output, transpose};
-use crate::kernels::tuning::is_tuned;
 use crate::kernels::vector::{add, at_least, column_sums, mask_inactive, rectify, vectorized};
 use burn::nn::conv::Conv2d;
 use burn::tensor::Tensor;
@@ -131,7 +130,6 @@ impl Convolution {
         let mut output = Vec::with_capacity(length);
         let mut argmax = vec![0; usize::from(pools) * length];
         let taps = patches.taps();
-        let mut buffer = Vec::new();
         let mut unpooled = Vec::new();
         let bias = bias.repeat(self.values(self.band().min(starts.len())) / outputs);
         for (group, starts) in patches.groups(images, &starts) {
@@ -141,13 +139,8 @@ impl Convolution {
                 unpooled.clear();
                 let to = if pools { &mut unpooled } else { &mut output };
                 let weight = Matrix::new(&weight, outputs);
-                if is_tuned() {
-                    let to = Output::Appended { to, bias: &[] };
-                    multiply_indirect(padded, [band, &taps].map(Axis::Listed), weight, to);
-                } else {
-                    let rows = Matrix::new(patches.gather(padded, band, &mut buffer), size);
-                    append_product(rows, weight, &[], to);
-                }
+                let to = Output::Appended { to, bias: &[] };
+                multiply_indirect(padded, [band, &taps].map(Axis::Listed), weight, to);
                 output.resize(first + self.values(band.len()), 0.0);
                 let output = &mut output[first..];
                 vectorized(
@@ -256,13 +249,8 @@ impl Convolution {
         }
         let gradient = Matrix::new(gradient, outputs);
         let size = patches.size();
-        if is_tuned() {
-            let to = Output::Rows { to: grad_weight, step: outputs, accumulates: true };
-            multiply_indirect(padded, [taps, starts].map(Axis::Listed), gradient, to);
-        } else {
-            let rows = Matrix::new(patches.gather(padded, starts, buffer), size);
-            multiply(rows.transposed(), gradient, grad_weight, outputs, true);
-        }
+        let to = Output::Rows { to: grad_weight, step: outputs, accumulates: true };
+        multiply_indirect(padded, [taps, starts].map(Axis::Listed), gradient, to);
         if !grad_padded.is_empty() {
             let buffer = at_least(buffer, starts.len() * size);
             multiply(gradient, Matrix::new(weight, size), buffer, size, false);

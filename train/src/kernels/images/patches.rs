@@ -1,14 +1,11 @@
-//! The patches that a convolution reads: zero padding, im2col and its transpose.
+//! The patches that a convolution reads: their zero padding, their offsets, and col2im.
 //!
 //! Source: Chellapilla et al., High Performance Convolutional Neural Networks for Document Processing
 //! (2006), section 3.
 
 use super::pooling;
-use crate::kernels::vector::{add, at_least, vectorized};
+use crate::kernels::vector::{add, vectorized};
 use std::ops::Range;
-
-/// Values that are copied as one block. A patch's row is copied in whole blocks, without a call.
-const BLOCK: usize = 8;
 
 /// The number of patches in a group of examples, unless a single example has more.
 const GROUP: usize = 1024;
@@ -60,7 +57,7 @@ impl Patches {
 
     /// Zeros for a padded group.
     pub(super) fn zeros(self) -> Vec<f32> {
-        vec![0.0; self.group() * self.image() + BLOCK]
+        vec![0.0; self.group() * self.image()]
     }
 
     /// The groups of a batch, each with its part of `starts`.
@@ -87,8 +84,7 @@ impl Patches {
 
     /// The padded group: a copy in `padded`, whose padding stays as it is, unless none is needed.
     pub(super) fn pad<'a>(self, group: &'a [f32], padded: &'a mut [f32]) -> &'a [f32] {
-        // `gather` reads whole blocks.
-        if self.side == 1 && self.run().is_multiple_of(BLOCK) {
+        if self.side == 1 {
             return group;
         }
         for (to, row) in self.rows(group).zip(group.chunks_exact(self.shape[2] * self.shape[3])) {
@@ -123,33 +119,7 @@ impl Patches {
         (0..self.side).flat_map(|row| (row * self.line()..).take(self.run())).collect()
     }
 
-    /// Copies the patches at `starts` to the rows of a matrix, which lives in `buffer`.
-    pub(super) fn gather<'a>(
-        self,
-        padded: &[f32],
-        starts: &[usize],
-        buffer: &'a mut Vec<f32>,
-    ) -> &'a [f32] {
-        let run = self.run();
-        let line = self.line();
-        let length = starts.len() * self.size();
-        let matrix = at_least(buffer, length + BLOCK);
-        let blocks = run.next_multiple_of(BLOCK);
-        let rows: Vec<usize> = (0..self.side).map(|row| row * line).collect();
-        vectorized(
-            #[inline(always)]
-            || match blocks {
-                8 => copy_runs(padded, starts, &rows, matrix, [run, 8]),
-                16 => copy_runs(padded, starts, &rows, matrix, [run, 16]),
-                48 => copy_runs(padded, starts, &rows, matrix, [run, 48]),
-                96 => copy_runs(padded, starts, &rows, matrix, [run, 96]),
-                _ => copy_runs(padded, starts, &rows, matrix, [run, run]),
-            },
-        );
-        &buffer[..length]
-    }
-
-    /// The transpose of [`Patches::gather`]: adds the rows of `matrix` to the patches at `starts`.
+    /// Adds the rows of `matrix` to the patches at `starts`.
     pub(super) fn scatter(self, matrix: &[f32], starts: &[usize], padded: &mut [f32]) {
         let run = self.run();
         let line = self.line();
@@ -163,24 +133,5 @@ impl Patches {
                 }
             },
         );
-    }
-}
-
-/// Packs the runs at each start plus each of `rows`. It copies `copied` values of each, which
-/// compiles to a few moves if that is a constant; the excess is overwritten by the next run.
-#[inline(always)]
-fn copy_runs(
-    from: &[f32],
-    starts: &[usize],
-    rows: &[usize],
-    mut to: &mut [f32],
-    [run, copied]: [usize; 2],
-) {
-    for start in starts {
-        let patch = &from[*start..];
-        for row in rows {
-            to[..copied].copy_from_slice(&patch[*row..][..copied]);
-            to = &mut to[run..];
-        }
     }
 }

@@ -1,23 +1,12 @@
-//! Selects the arithmetic of `Rule::TunedKernels` for the current thread, which runs a whole unit.
-//! Kernels are called through burn's modules, which cannot pass the choice on.
+//! Flushes subnormal numbers to zero on the current thread, which runs a whole unit. The moments of a
+//! dead unit decay into them, and each then costs over a hundred cycles.
 
-use std::cell::Cell;
-
-thread_local! {
-    static IS_TUNED: Cell<bool> = const { Cell::new(false) };
-}
-
-pub(crate) fn is_tuned() -> bool {
-    IS_TUNED.get()
-}
-
-/// Runs `work`; if `is_on`, with the tuned kernels, and with subnormal numbers flushed to zero. The
-/// moments of a dead unit decay into them, and each then costs over a hundred cycles.
-pub(crate) fn tuned<T>(is_on: bool, work: impl FnOnce() -> T) -> T {
-    struct Restore(bool);
+/// Runs `work` with subnormals flushed, and then restores the default mode. Calls must not nest.
+pub(crate) fn flushed<T>(work: impl FnOnce() -> T) -> T {
+    struct Restore;
     impl Drop for Restore {
         fn drop(&mut self) {
-            set(self.0);
+            set_flushing(false);
         }
     }
     /// The compiler does not know of the CPU's mode, and must move no arithmetic out of `work`.
@@ -25,16 +14,13 @@ pub(crate) fn tuned<T>(is_on: bool, work: impl FnOnce() -> T) -> T {
     fn call<T>(work: impl FnOnce() -> T) -> T {
         work()
     }
-    let _restore = Restore(is_tuned());
-    set(is_on);
+    let _restore = Restore;
+    set_flushing(true);
     call(work)
 }
 
 #[allow(unsafe_code)]
-fn set(is_on: bool) {
-    if IS_TUNED.replace(is_on) == is_on {
-        return;
-    }
+fn set_flushing(is_on: bool) {
     // SAFETY: only this thread's treatment of subnormals changes. Rust assumes the default mode when
     // it folds constants; no index or length here derives from a subnormal.
     #[cfg(target_arch = "x86_64")]
@@ -58,8 +44,8 @@ mod tests {
     #[test]
     fn subnormals_are_flushed_only_inside_even_after_a_panic() {
         let halved = || black_box(black_box(f32::MIN_POSITIVE) / 2.0).to_bits();
-        assert_eq!(tuned(true, halved), 0);
-        assert!(std::panic::catch_unwind(|| tuned(true, || panic!("a model's fault"))).is_err());
-        assert_eq!((halved(), is_tuned()), (1 << 22, false));
+        assert_eq!(flushed(halved), 0);
+        assert!(std::panic::catch_unwind(|| flushed(|| panic!("a model's fault"))).is_err());
+        assert_eq!(halved(), 1 << 22);
     }
 }
