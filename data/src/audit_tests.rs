@@ -17,7 +17,7 @@ fn plan(text: &str, change: impl Fn(&mut DataSpec)) -> DataPlan {
 }
 
 fn warnings(text: &str, change: impl Fn(&mut DataSpec)) -> String {
-    plan(text, change).remarks.join("\n")
+    plan(text, change).warnings.join("\n")
 }
 
 /// A table of 400 rows with the column `a`, an unrelated one, and two classes.
@@ -28,11 +28,6 @@ fn beside_noise(cell: impl Fn(usize) -> String) -> String {
 fn predict(plan: &DataPlan, text: &str) -> Result<Unlabelled, DataError> {
     let folder = crate::testing::Folder::with(&[("new.csv", text.as_bytes())]);
     folder.source("new.csv").read_unlabelled(&plan.transform, &plan.problem, &[])
-}
-
-fn as_version_2(spec: &mut DataSpec) {
-    let transform = Transform { version: 2, ..Transform::default() };
-    spec.stored = Some(Box::new((Problem::new(Vec::new(), Task::Regression), transform)));
 }
 
 fn by_time(spec: &mut DataSpec) {
@@ -61,7 +56,7 @@ fn units_times_of_day_and_gap_marks_are_read() {
         let text = beside_noise(cell);
         let now = plan(&text, |_| ());
         assert_eq!(
-            (now.transform.columns[0].range, &now.remarks),
+            (now.transform.columns[0].range, &now.warnings),
             (Some(range), &Vec::new()),
             "{}",
             cell(1)
@@ -72,7 +67,6 @@ fn units_times_of_day_and_gap_marks_are_read() {
             now.transform.columns[0].spelling
         );
         assert!(predict(&now, &text).unwrap().warnings.is_empty());
-        assert!(encoding_of(&plan(&text, as_version_2), "a").starts_with("categorical"));
     }
 }
 
@@ -106,7 +100,7 @@ fn lost_column_is_named_with_a_fix_that_works() {
     assert!(warnings(&marked, |_| ()).contains("add \"secret\" to data.missing"));
     let fixed = plan(&marked, |spec| spec.missing = Some(vec!["secret".to_owned()]));
     assert_eq!(
-        (encoding_of(&fixed, "a"), fixed.remarks),
+        (encoding_of(&fixed, "a"), fixed.warnings),
         ("numeric, with a missing indicator".to_owned(), vec![])
     );
     let outnumbered =
@@ -165,7 +159,7 @@ fn duplicates_across_the_split_are_counted() {
 }
 
 #[test]
-fn rows_of_one_time_stay_together_unless_the_study_is_older() {
+fn rows_of_one_time_stay_together() {
     let text = table("t,a,y", 300, |row| {
         format!("{},{},{}.5", 2000 + row / 30, noise(row, 0), noise(row, 1))
     });
@@ -174,12 +168,6 @@ fn rows_of_one_time_stay_together_unless_the_study_is_older() {
         (spec.validation, spec.test) = (Holdout::Share(0.12), Holdout::Share(0.17));
     };
     assert_eq!(plan(&text, shares).rows(), [210, 30, 60]);
-    let older = plan(&text, |spec| {
-        shares(spec);
-        as_version_2(spec);
-    });
-    assert_eq!(older.rows(), [213, 36, 51]);
-    assert!(older.remarks[0].starts_with("training and held-out rows share their t, in 27"));
 }
 
 #[test]
@@ -188,14 +176,14 @@ fn baselines_are_the_majority_the_mean_and_the_naive_forecast() {
         &table("a,y", 200, |row| format!("{},{}", noise(row, 0), u8::from(row % 10 == 0))),
         |_| (),
     );
-    assert_eq!(rare.baseline.unwrap().class_shares, [0.9, 0.1]);
+    assert_eq!(rare.baseline.class_shares, [0.9, 0.1]);
     let line = table("t,y", 100, |row| format!("{},{}.5", 3 * row, row));
     let unscaled = |spec: &mut DataSpec| {
         by_time(spec);
         spec.scaling = crate::spec::ScalingKind::None;
     };
     let first_prediction = |plan: DataPlan| {
-        let baseline = plan.baseline.unwrap();
+        let baseline = plan.baseline;
         let ((predictions, Target::Values(targets)), None) = baseline.predictions(&plan.problem)
         else {
             panic!()

@@ -5,8 +5,6 @@ use crate::cell::truncated;
 use crate::inference::column_stats::{EXAMPLES, Example};
 use std::fmt;
 
-pub use crate::deprecated::diagnostic::*;
-
 /// A problem with the cells of one column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnostic {

@@ -12,7 +12,7 @@ use thiserror::Error;
 pub enum DataError {
     /// Cells that cannot be used.
     #[error(transparent)]
-    Mistakes(#[from] Diagnostics),
+    Diagnostics(#[from] Diagnostics),
     /// A setting of the study does not fit the data.
     #[error("{problem}")]
     Key {
@@ -80,7 +80,7 @@ pub enum DataError {
     },
     /// A file is truncated or corrupt.
     #[error("{path}: corrupt {format} ({reason}), expected an intact file")]
-    Damaged { path: String, format: Format, reason: String },
+    Corrupt { path: String, format: Format, reason: String },
     /// Some rows are not JSON objects.
     #[error("{path}: no JSON object in {rows}, expected one for each row, such as {{\"age\": 31}}")]
     NotJson { path: String, rows: Examples },

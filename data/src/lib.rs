@@ -8,7 +8,6 @@ mod audit;
 mod baseline;
 mod cell;
 mod column_ref;
-mod deprecated;
 pub mod diagnostic;
 pub mod error;
 pub mod examples;
@@ -61,8 +60,3 @@ pub use transform::scaling;
 pub use transform::target_scaling;
 pub use transform::target_scaling::TargetScaling;
 pub use unlabelled::{KnownTargets, ParseOverrides, Unlabelled};
-// Re-exported because an earlier release had them here.
-#[doc(hidden)]
-pub use wallaby_http::{ask, send};
-
-pub use crate::deprecated::root::*;

@@ -116,7 +116,7 @@ fn dates_and_numbers_are_not_confused() {
         |_| (),
     );
     assert_eq!(plan.columns()[0].holds, "dates from 2023-03-01 to 2023-03-28 (%d.%m.%y)");
-    assert_single_message(&plan.remarks, "1970 to 2069");
+    assert_single_message(&plan.warnings, "1970 to 2069");
     let rows =
         |day: &str| predict(&plan, &format!("day,x\n{day},1\n")).map(|unlabelled| unlabelled.rows);
     for day in ["44986", "1677628800", "20230301", "1 March 2023"] {
@@ -153,7 +153,7 @@ fn title_rows_above_the_header_are_skipped_and_counted() {
         let text = title.to_owned() + &sales().replace(',', delimiter);
         let titled = plan(&text, |_| ());
         assert_eq!(titled.transform.columns, clean.transform.columns);
-        assert_single_message(&titled.remarks, "2 rows above the header");
+        assert_single_message(&titled.warnings, "2 rows above the header");
         assert_eq!(predict(&clean, &text).unwrap().rows, predict(&clean, &sales()).unwrap().rows);
     }
 }
@@ -161,12 +161,12 @@ fn title_rows_above_the_header_are_skipped_and_counted() {
 #[test]
 fn total_rows_and_stray_quotes_are_reported_with_their_line() {
     let total = plan(&(sales() + "Total,9,999\n"), |_| ());
-    assert_single_message(&total.remarks, "t.csv:122 (\"Total\")");
+    assert_single_message(&total.warnings, "t.csv:122 (\"Total\")");
     assert_eq!(total.problem, plan(&sales(), |_| ()).problem);
     let inches = sales() + "\"big,1,1\nnorth,1,1\n5\",1,1\n";
     let swallowed = plan(&inches, |_| ());
     assert_single_message(
-        &swallowed.remarks,
+        &swallowed.warnings,
         "t.csv:122 (3 lines); if quotes are part of the values, set data.quoting = false",
     );
     assert_eq!(
@@ -180,7 +180,7 @@ fn total_rows_and_stray_quotes_are_reported_with_their_line() {
     );
     assert!(
         plan(&(sales().replace("south", "total") + "\"two\nlines\",1,1\ntotal,1,1\n"), |_| ())
-            .remarks
+            .warnings
             .is_empty()
     );
 }
@@ -193,10 +193,10 @@ fn sibling_test_file_is_not_used_for_training() {
     );
     let alone = plan_in(&folder, "d", |_| ());
     assert_eq!(alone.rows(), [192, 48, 0]);
-    assert_single_message(&alone.remarks, "not used: d/test.csv");
+    assert_single_message(&alone.warnings, "not used: d/test.csv");
     let tested =
         plan_in(&folder, "d", |spec| spec.test = Holdout::File(folder.source("d/test.csv")));
-    assert_eq!((tested.rows(), tested.remarks.len()), ([192, 48, 120], 0));
+    assert_eq!((tested.rows(), tested.warnings.len()), ([192, 48, 120], 0));
     assert_eq!(plan_in(&folder, "d/*.csv", |_| ()).rows(), [288, 72, 0]);
     folder.write("d/_delta_log/0.json", b"{}");
     assert!(folder.read_error("d").contains("Delta table"));
@@ -205,8 +205,8 @@ fn sibling_test_file_is_not_used_for_training() {
 #[test]
 fn ambiguous_task_is_reported() {
     let counts = table("x,y\n", |row| format!("{},{}", row % 7, 1 + row % 29));
-    assert_single_message(&plan(&counts, |_| ()).remarks, "data.task = \"regression\"");
-    assert!(plan(&counts, |spec| spec.task = Some(TaskKind::Regression)).remarks.is_empty());
+    assert_single_message(&plan(&counts, |_| ()).warnings, "data.task = \"regression\"");
+    assert!(plan(&counts, |spec| spec.task = Some(TaskKind::Regression)).warnings.is_empty());
     let censored = table("x,y\n", |row| {
         format!("{},{}{}.5", row % 7, if row % 10 == 0 { "<" } else { "" }, row % 10)
     });
@@ -226,7 +226,7 @@ fn a_gap_in_a_series_is_reported_and_a_weekend_is_not() {
     let warnings = |time: fn(usize) -> usize| {
         let text = table("t,y\n", |row| format!("{},{}.5", time(row), row % 7));
         plan(&text, |spec| (spec.time, spec.window, spec.horizon) = (Some("t".into()), 3, 1))
-            .remarks
+            .warnings
     };
     assert_single_message(&warnings(|row| row + row / 60 * 240), "from 59 to 300");
     assert!(warnings(|row| row + row / 5 * 2).is_empty());
@@ -288,11 +288,14 @@ fn keys_suggested_by_date_messages_work() {
     let holds = |plan: DataPlan| plan.columns()[0].holds.clone();
     let short =
         table("day,y\n", |row| format!("23/{:02}/{:02},{}.5", 1 + row % 12, 1 + row % 28, row % 5));
-    assert_single_message(&plan(&short, |_| ()).remarks, "data.dates = \"%y/%m/%d\" would fit too");
+    assert_single_message(
+        &plan(&short, |_| ()).warnings,
+        "data.dates = \"%y/%m/%d\" would fit too",
+    );
     let stated = plan(&short, |spec| spec.dates = vec!["%y/%m/%d".into()]);
     assert_eq!(holds(stated), "dates from 2023-01-01 to 2023-12-28 (%y/%m/%d)");
     let serials = table("day,y\n", |row| format!("{},{}.5", 44_958 + row % 28, row % 11));
-    assert_single_message(&plan(&serials, |_| ()).remarks, "set data.kinds.day = \"date\"");
+    assert_single_message(&plan(&serials, |_| ()).warnings, "set data.kinds.day = \"date\"");
     let serials = table("day,y\n", |row| match row {
         7 => "44986,1.5".to_owned(),
         _ => format!("2023-02-{},{}.5", 1 + row % 28, row % 7),
@@ -330,10 +333,10 @@ fn other_columns_do_not_turn_decimal_points_into_thousands_in_csv() {
     for other in ["\"1,2\"", "192.168.100.100"] {
         let doubtful = plan(&with(other), |_| ());
         assert_eq!(holds(&doubtful), "numbers from 1.125 to 3.125");
-        assert_single_message(&doubtful.remarks, "another column has decimal commas");
+        assert_single_message(&doubtful.warnings, "another column has decimal commas");
         let tabs = with(other).replace(',', "\t").replace("1\t2", "1,2");
         let ignored = plan(&tabs, |spec| spec.leave_out = vec!["s".into()]);
-        assert_eq!((holds(&ignored), ignored.remarks.len()), (holds(&doubtful), 0));
+        assert_eq!((holds(&ignored), ignored.warnings.len()), (holds(&doubtful), 0));
     }
     let plan =
         plan(&table("x,s,y\n", |row| format!("{}.5,{},{}.5", row % 3, row % 5, row % 7)), |_| ());
@@ -373,13 +376,13 @@ fn preambles_and_footers_of_any_width_are_skipped() {
     ] {
         let skipped = plan(&text, |_| ());
         assert_eq!((&skipped.problem, skipped.rows()), (&clean.problem, clean.rows()));
-        assert_single_message(&skipped.remarks, "excluded: ");
+        assert_single_message(&skipped.warnings, "excluded: ");
     }
     assert_eq!(plan(&sales().replacen("y\n", "y,\n", 1), |_| ()).problem, clean.problem);
     assert!(plan_error(&(sales() + "north,1"), |_| ()).contains("line 122 has 2"));
     let named = table("x,y\n", |row| format!("r{row},{},{}.5", row % 5, row % 7));
-    assert_single_message(&plan(&named, |_| ()).remarks, "one cell short");
-    assert_single_message(&plan(&named.replace('r', ""), |_| ()).remarks, "one cell short");
+    assert_single_message(&plan(&named, |_| ()).warnings, "one cell short");
+    assert_single_message(&plan(&named.replace('r', ""), |_| ()).warnings, "one cell short");
 }
 
 #[test]
@@ -409,24 +412,4 @@ fn prediction_warns_if_the_time_step_differs_from_training() {
     assert_single_message(&warnings(|row| 7 * row), "a median step of 7, and training had 1");
     assert_single_message(&warnings(|row| row + row / 60 * 48), "from 59 to 108");
     assert_single_message(&warnings(|row| row / 2), "in 60 of 120 rows");
-}
-
-#[test]
-fn stored_version_1_study_is_rebuilt_from_the_same_files() {
-    let text = sales();
-    let folder = Folder::with(&["d/train.csv", "d/test.csv"].map(|name| (name, text.as_bytes())));
-    for n in 0..30 {
-        folder.write(
-            &format!("p/{}/{}{n}.png", n % 2, ["", "", "_DSC"][n % 3]),
-            &png(1, 1, &[n as u8]),
-        );
-    }
-    for (path, target, then) in [("d", Some("y".into()), 240), ("p", None, 20)] {
-        let today = plan_in(&folder, path, |spec| spec.target.clone_from(&target));
-        let stored = Box::new((today.problem, crate::Transform { version: 1, ..today.transform }));
-        let again = plan_in(&folder, path, |spec| {
-            (spec.target, spec.stored) = (target.clone(), Some(stored.clone()))
-        });
-        assert_eq!(again.rows().iter().sum::<usize>(), then);
-    }
 }

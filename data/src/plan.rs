@@ -23,7 +23,6 @@ use crate::problem::{Problem, Task};
 use crate::rows::StorageType;
 use crate::spec::{DataSpec, Holdout, TaskKind};
 use crate::transform::fit::{Fitted, fit};
-use crate::transform::rules::Rule;
 use crate::transform::{Column, ColumnEncoding, Transform};
 use crate::unlabelled::text_of;
 use std::path::Path;
@@ -42,9 +41,9 @@ pub struct DataPlan {
     /// A description of the files and their format.
     pub source: String,
     /// Warnings, one sentence each.
-    pub remarks: Vec<String>,
-    /// The trivial predictor; `None` for a stored study with transform version 1.
-    pub baseline: Option<Baseline>,
+    pub warnings: Vec<String>,
+    /// The trivial predictor.
+    pub baseline: Baseline,
 }
 
 /// A description of a column, for display.
@@ -69,10 +68,7 @@ impl DataSpec {
         self.check_holdout_fractions()?;
         let mut scan = scan_data(self, on_progress)?;
         let InferredSchema { kinds, task: InferredTask { task, reason: why }, mut warnings } =
-            match self.stored_fit() {
-                Some(stored) => stored_schema(stored, &scan)?,
-                None => infer_schema(self, &scan)?,
-            };
+            infer_schema(self, &scan)?;
         let (task, classes) = match task {
             TaskKind::Classification => {
                 let (mut labels, mut classes) = scan.row_metadata.labels.take_classes();
@@ -87,16 +83,8 @@ impl DataSpec {
             }
         };
         let split = Split::new(self, &scan.row_metadata, classes.as_deref())?;
-        let fitted = match self.stored_fit() {
-            Some((problem, transform)) => Fitted {
-                transform: transform.clone(),
-                target_scaling: problem.target_scaling,
-                leaking_columns: Vec::new(),
-                observations: None,
-            },
-            None => fit(self, &scan, &kinds, &split, classes.as_deref())?,
-        };
-        let Fitted { mut transform, target_scaling, leaking_columns, observations } = fitted;
+        let Fitted { mut transform, target_scaling, leaking_columns, observations } =
+            fit(self, &scan, &kinds, &split, classes.as_deref())?;
         warnings.extend(leaking_columns.iter().map(|name| {
             format!(
                 "column {name} leaks the target and is excluded; if it is known at prediction time, \
@@ -117,21 +105,18 @@ impl DataSpec {
             let stats = &scan.columns[at];
             let has_dates = stats.dates > 0 || scan.parsers[at].spelling.time_unit.is_some();
             warnings.extend(steps.warnings(&stats.head.name, has_dates, None));
-            transform.step = steps.median().filter(|_| transform.rules().has(Rule::Refit));
+            transform.step = steps.median();
         }
         warnings.extend(blank_images(&transform));
-        if let Some(observed) = &observations {
-            let has_classes = classes.is_some();
-            let audit = Audit {
-                spec: self,
-                scan: &scan,
-                split: &split,
-                transform: &transform,
-                has_classes,
-                observed,
-            };
-            warnings.extend(audit.warnings());
-        }
+        let audit = Audit {
+            spec: self,
+            scan: &scan,
+            split: &split,
+            transform: &transform,
+            has_classes: classes.is_some(),
+            observed: &observations,
+        };
+        warnings.extend(audit.warnings());
         let inputs = transform.inputs();
         if inputs.width().is_empty() {
             let unused = transform.columns.iter().filter_map(|column| match &column.becomes {
@@ -145,55 +130,15 @@ impl DataSpec {
         let folds =
             self.folds.map(|_| Folds { blocks: split.sizes.clone(), by_time: self.time.is_some() });
         let problem = Problem { inputs, task, target, target_scaling, folds };
-        let baseline = observations.map(|observed| {
-            let earlier = match self.horizon as usize {
-                0 => Vec::new(),
-                horizon => last_known(&scan.row_metadata.series(), &observed.targets, horizon),
-            };
-            Baseline::fit(&problem, &split, &observed.targets, &earlier)
-        });
+        let earlier = match self.horizon as usize {
+            0 => Vec::new(),
+            horizon => last_known(&scan.row_metadata.series(), &observations.targets, horizon),
+        };
+        let baseline = Baseline::fit(&problem, &split, &observations.targets, &earlier);
         let files = scan.rows.data();
         let source = format!("{}: {files}", files.name());
-        Ok(DataPlan {
-            scan,
-            split,
-            classes,
-            problem,
-            transform,
-            why,
-            source,
-            remarks: warnings,
-            baseline,
-        })
+        Ok(DataPlan { scan, split, classes, problem, transform, why, source, warnings, baseline })
     }
-}
-
-/// The task of a stored study, if the data still has its columns.
-fn stored_schema(
-    (problem, transform): &(Problem, Transform),
-    scan: &Scan,
-) -> Result<InferredSchema, DataError> {
-    let target = &scan.columns[scan.roles.target];
-    let (task, has_targets) = match problem.task {
-        Task::Classification { .. } => {
-            (TaskKind::Classification, scan.row_metadata.labels.distinct_count().is_some())
-        }
-        Task::Regression | Task::Own => (TaskKind::Regression, target.texts == 0),
-    };
-    let is_present = |column: &Column| {
-        scan.columns.get(column.place).is_some_and(|stats| {
-            let is_image = matches!(stats.head.storage_type, StorageType::Image(_));
-            stats.head.name == column.name
-                && (is_image || !matches!(column.becomes, ColumnEncoding::Image { .. }))
-        })
-    };
-    let width = transform.columns.len() + usize::from(transform.horizon == 0);
-    if !has_targets || scan.columns.len() != width || !transform.columns.iter().all(is_present) {
-        let problem = "the data has changed since the study started".to_owned();
-        return Err(DataError::Key { key: "path", problem });
-    }
-    let task = InferredTask { task, reason: "as in the stored study".to_owned() };
-    Ok(InferredSchema { kinds: Vec::new(), task, warnings: Vec::new() })
 }
 
 /// Makes `positive` the last of two classes.

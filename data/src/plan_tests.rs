@@ -80,7 +80,7 @@ fn leaking_column_is_excluded_unless_the_study_declares_it() {
     });
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    assert!(plan.remarks[0].starts_with("column alive leaks the target"), "{:?}", plan.remarks);
+    assert!(plan.warnings[0].starts_with("column alive leaks the target"), "{:?}", plan.warnings);
     assert_eq!(plan.problem.inputs.numbers, ["a"]);
     let (named, _folder) = plan_of(&text, |spec| {
         spec.kinds = [("alive".to_owned(), ColumnKind::Category)].into();
@@ -236,7 +236,7 @@ fn rows_without_a_target_are_dropped_with_a_warning() {
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
     assert_eq!(plan.rows().iter().sum::<usize>(), 60);
-    assert_eq!(plan.remarks, ["30 rows have no target (column y) and are dropped"]);
+    assert_eq!(plan.warnings, ["30 rows have no target (column y) and are dropped"]);
     let rows: usize = write_and_read_partitions(&plan).iter().map(Partition::rows).sum();
     assert_eq!(rows, 60);
 }
@@ -273,7 +273,7 @@ fn numeric_column_with_much_text_gets_a_warning() {
     let cell = |row: usize| if row.is_multiple_of(8) { "low".to_owned() } else { row.to_string() };
     let text = table("a,y", 96, |row| format!("{},{}", cell(row), row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
-    assert!(plan.unwrap().remarks[0].contains("add \"low\" to data.missing"));
+    assert!(plan.unwrap().warnings[0].contains("add \"low\" to data.missing"));
 }
 
 #[test]

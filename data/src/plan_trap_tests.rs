@@ -40,10 +40,10 @@ fn ambiguous_numbers_get_a_warning() {
     let text = table("a;y", 90, |row| format!("{}.{:03};{}", 1 + row % 9, 100 + row * 7, row % 2));
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
-    assert!(plan.remarks[0].ends_with("set data.decimal = \",\""));
+    assert!(plan.warnings[0].ends_with("set data.decimal = \",\""));
     let (other, _folder) = plan_of(&text, |spec| spec.decimal = Some(','));
     let other = other.unwrap();
-    assert_eq!(other.remarks, [""; 0]);
+    assert_eq!(other.warnings, [""; 0]);
     assert!(other.columns()[0].holds.starts_with("integers from 1"));
 }
 
@@ -120,7 +120,7 @@ fn one_leading_zero_makes_a_code_column_categorical() {
     let (plan, _folder) = plan_of(&text, |_| ());
     let plan = plan.unwrap();
     assert_eq!(encoding_of(&plan, "zip"), "categorical, 9 levels");
-    assert_eq!(plan.remarks, [""; 0]);
+    assert_eq!(plan.warnings, [""; 0]);
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn class_may_be_named_like_a_missing_marker() {
     let (plan, _folder) = plan_of(&text, |_| ());
     let warning = "30 rows have no target (column y) and are dropped; data.present = [\"None\"] \
                   makes \"None\" a label";
-    assert_eq!(plan.unwrap().remarks, [warning]);
+    assert_eq!(plan.unwrap().warnings, [warning]);
     let (plan, _folder) = plan_of(&text, |spec| spec.present = vec!["None".to_owned()]);
     assert_eq!(plan.unwrap().problem.outputs(), 3);
 }
@@ -194,7 +194,7 @@ fn a_series_is_continued_from_its_last_known_target() {
         (spec.window, spec.horizon) = (3, 2);
     });
     let plan = plan.unwrap();
-    assert_eq!(plan.remarks, [""; 0]);
+    assert_eq!(plan.warnings, [""; 0]);
     let new = "day,y\n60,1.5\n61,2.5\n62,3.5\n63,4.5\n64,\n65,\n";
     let read = read(&plan, folder.path(), "new.csv", new).unwrap();
     assert_eq!(read.rows.target, Target::Values(vec![0.0; 2]));
@@ -208,7 +208,7 @@ fn several_series_without_a_group_get_a_warning() {
         spec.time = Some(ColumnRef::Name("day".to_owned()));
         (spec.window, spec.horizon) = (3, 1);
     });
-    let warning = plan.unwrap().remarks.remove(0);
+    let warning = plan.unwrap().warnings.remove(0);
     assert!(warning.contains("in 40 of 60 rows") && warning.contains("data.group"), "{warning}");
 }
 
@@ -231,7 +231,7 @@ fn similar_labels_and_duplicate_holdout_files_get_warnings() {
     let path = folder.path().join("same.csv").display().to_string();
     std::fs::write(&path, &text).unwrap();
     let (plan, _folder) = plan_of(&text, |spec| spec.validation = Holdout::File(Source::at(&path)));
-    let warnings = plan.unwrap().remarks;
+    let warnings = plan.unwrap().warnings;
     assert!(warnings[0].starts_with("\"Oak\" and \"oak\" are two classes"), "{warnings:?}");
     assert!(warnings[1].contains("same.csv holds the same rows as the data"), "{warnings:?}");
 }

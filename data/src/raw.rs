@@ -21,8 +21,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::io::{self, BufRead};
 
-pub use crate::deprecated::raw::*;
-
 /// A study's settings for a raw table, besides its [`DataSpec`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RawSpec {

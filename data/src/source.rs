@@ -28,7 +28,7 @@ use crate::source::download::is_url;
 use crate::source::files::{Files, ReaderConfig};
 use crate::source::format::Format;
 use crate::source::unzip::unzip;
-use crate::transform::rules::{Rule, Rules};
+use crate::transform::rules::Rules;
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -61,10 +61,7 @@ pub struct Source {
     pub pad_rows: bool,
     /// Reads as transform version 1 did: no escapes, no footer rows, and durations in their stored unit.
     #[serde(skip)]
-    pub legacy: bool,
-    /// Also takes the files of a folder that version 1 took, which rebuilds a stored study's partitions.
-    #[serde(skip)]
-    pub legacy_files: bool,
+    pub reads_as_version_1: bool,
     /// Excludes all lists and vectors, for a stored study that was fitted without them.
     #[serde(skip)]
     pub skips_lists: bool,
@@ -91,20 +88,15 @@ impl Source {
 
     /// The same source, to be read by these rules. Only the first version's affect the readers.
     pub(crate) fn with_rules(&self, rules: Rules) -> Self {
-        Self { legacy: !rules.has(Rule::Refit), ..self.clone() }
-    }
-
-    /// As [`Self::with_rules`], and with the files of a folder that were taken then.
-    pub(crate) fn for_training(&self, rules: Rules) -> Self {
-        Self { legacy_files: !rules.has(Rule::Refit), ..self.with_rules(rules) }
+        Self { reads_as_version_1: rules == Rules::FIRST, ..self.clone() }
     }
 
     pub(crate) fn rules(&self) -> Rules {
-        if self.legacy { Rules::FIRST } else { Rules::CURRENT }
+        if self.reads_as_version_1 { Rules::FIRST } else { Rules::CURRENT }
     }
 
     pub(crate) fn reads_lists(&self) -> bool {
-        !self.skips_lists && !self.legacy
+        !self.skips_lists && !self.reads_as_version_1
     }
 
     /// The absolute path; `None` for a URL or standard input.
@@ -158,7 +150,7 @@ impl Source {
             None => path.is_dir() && !locate::has_tables(&path)?,
         };
         let image_folder = match may_be_image_folder && path.is_dir() {
-            true => ImageFolder::in_folder(&path, self.size, self.legacy_files)?,
+            true => ImageFolder::in_folder(&path, self.size)?,
             false => None,
         };
         let Some(image_folder) = image_folder else { return self.find_tables(&path, hints) };
@@ -170,9 +162,6 @@ impl Source {
 
     fn find_tables(&self, path: &Path, hints: &Hints<'_>) -> Result<Files, DataError> {
         let mut files = locate::files(path)?;
-        if self.legacy_files {
-            return self.detect_reader(files, hints);
-        }
         locate::reject_versioned_tables(path, &files)?;
         // Spark writes an empty file for an empty partition.
         let mut unread =

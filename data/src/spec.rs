@@ -7,11 +7,8 @@ use crate::source::Source;
 use crate::source::files::Files;
 use crate::source::format::Format;
 use crate::transform::Transform;
-use crate::transform::rules::{Rule, Rules};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-pub use crate::deprecated::spec::*;
 
 /// The data of a study: where it is, what to predict, and how it is split.
 #[derive(Debug, Clone, PartialEq)]
@@ -63,9 +60,6 @@ pub struct DataSpec {
     pub horizon: u32,
     /// Seeds the split.
     pub seed: [u8; 32],
-    /// What a stored study with an earlier transform version fitted, in order to rebuild its
-    /// partitions. Version 1 is applied instead of inferring again; later ones keep their rules.
-    pub stored: Option<Box<(Problem, Transform)>>,
     /// Columns that a stored study has not read as categorical, whatever their file declares.
     #[doc(hidden)]
     pub not_categorical: Vec<String>,
@@ -104,7 +98,6 @@ impl DataSpec {
             window: 1,
             horizon: 0,
             seed: [0; 32],
-            stored: None,
             not_categorical: Vec::new(),
         }
     }
@@ -127,16 +120,6 @@ impl DataSpec {
             delimiter: None,
             plain: false,
         }
-    }
-
-    /// The rules that read and split the data.
-    pub(crate) fn rules(&self) -> Rules {
-        self.stored.as_ref().map_or(Rules::CURRENT, |stored| stored.1.rules())
-    }
-
-    /// What a stored study fitted, if that cannot be repeated.
-    pub(crate) fn stored_fit(&self) -> Option<&(Problem, Transform)> {
-        self.stored.as_deref().filter(|stored| !stored.1.rules().has(Rule::Refit))
     }
 
     /// Whether rows are steps of series rather than examples.

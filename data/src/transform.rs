@@ -18,8 +18,6 @@ use crate::transform::rules::Rule;
 use crate::transform::scaling::Scale;
 use serde::{Deserialize, Serialize};
 
-pub use crate::deprecated::transform::*;
-
 /// The version that this build writes. It reads all earlier ones.
 pub const VERSION: u32 = 3;
 
@@ -169,11 +167,6 @@ impl Column {
 }
 
 impl Transform {
-    /// Whether cells and images are read by the rules of version 1.
-    pub fn is_legacy(&self) -> bool {
-        !self.rules().has(Rule::Refit)
-    }
-
     /// Whether some of its columns come from a list or vector.
     pub fn has_list_features(&self) -> bool {
         self.columns.iter().any(|column| parse_feature_name(&column.name).is_some())

@@ -193,7 +193,7 @@ impl Source {
         }
         let diagnostics: Vec<_> = checks.iter().filter_map(SchemaCheck::diagnostic).collect();
         if !diagnostics.is_empty() {
-            return Err(DataError::Mistakes(Diagnostics(diagnostics)));
+            return Err(DataError::Diagnostics(Diagnostics(diagnostics)));
         }
         let (rows, ends) = examples(all, &row_metadata, windows.as_ref(), transform, problem);
         if rows.rows() == 0 {

@@ -9,7 +9,6 @@ use crate::inference::task::{InferredTask, ambiguous_task_warning, infer_task};
 use crate::inference::type_mismatch::{ExpectedType, type_mismatch, unresolved_dates};
 use crate::rows::{ImageSize, StorageType};
 use crate::spec::{ColumnKind, DataSpec, TaskKind};
-use crate::transform::rules::Rule;
 
 /// A wide table can have the same warning for every column.
 const WARNINGS_MAX: usize = 20;
@@ -77,13 +76,11 @@ pub(crate) fn infer_schema(spec: &DataSpec, scan: &Scan) -> Result<InferredSchem
     }
     let target = &scan.columns[scan.roles.target];
     let task = infer_task(spec, scan, target, &mut diagnostics, &mut warnings);
-    if spec.rules().has(Rule::Quantities)
-        && let Some(header) = second_header_row(scan)
-    {
+    if let Some(header) = second_header_row(scan) {
         diagnostics = vec![header];
     }
     if !diagnostics.is_empty() {
-        return Err(DataError::Mistakes(Diagnostics(diagnostics)));
+        return Err(DataError::Diagnostics(Diagnostics(diagnostics)));
     }
     let task = task.expect("without a task there is a diagnostic");
     let has_images = kinds.iter().any(|kind| matches!(kind, InferredKind::Image(_)));

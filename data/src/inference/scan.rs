@@ -60,14 +60,9 @@ pub(crate) struct RowMetadata {
 
 /// Runs the first pass. Reads the rows a second time if the guessed spelling was wrong.
 pub(crate) fn scan_data(spec: &DataSpec, on_progress: ProgressCallback) -> Result<Scan, DataError> {
-    let stored = spec.stored_fit();
-    let find = |source: &Source| source.for_training(spec.rules()).find(spec.target.as_ref());
-    let mut data = find(&spec.source)?;
-    if let Some((_, transform)) = stored {
-        data = data.with_images_of(transform.image())?;
-    }
-    let notation =
-        stored.map_or_else(|| spec.notation(&data), |(_, transform)| transform.notation.clone());
+    let find = |source: &Source| source.find(spec.target.as_ref());
+    let data = find(&spec.source)?;
+    let notation = spec.notation(&data);
     let roles = ColumnRoles::resolve(spec, &data)?;
     let mut holdout = Vec::new();
     for (key, part, subset) in
@@ -80,16 +75,13 @@ pub(crate) fn scan_data(spec: &DataSpec, on_progress: ProgressCallback) -> Resul
             let heads = data.headers().iter().enumerate();
             let ignored = heads.filter(|(at, head)| !roles.may_be_numeric(spec, *at, &head.name));
             let ignored = ignored.map(|(_, head)| &*head.name).collect();
-            let configured = spec.decimal.filter(|_| stored.is_none());
-            let marks = decimal_marks::infer_for_holdout(&files, &notation, configured, &ignored)?;
+            let marks =
+                decimal_marks::infer_for_holdout(&files, &notation, spec.decimal, &ignored)?;
             holdout.push(FileGroup { files, subset: Some(subset), marks });
         }
     }
-    let base = Parser::with_rules(&notation, spec.rules()).for_columns(data.headers());
-    let infer = |columns: &[ColumnStats]| match stored {
-        Some(_) => (notation.clone(), base.clone()),
-        None => spelling::infer(spec, &data, &roles, columns),
-    };
+    let base = Parser::new(&notation).for_columns(data.headers());
+    let infer = |columns: &[ColumnStats]| spelling::infer(spec, &data, &roles, columns);
     // The first rows nearly always show how the file is written, which saves a pass.
     let (_, guess) = infer(&ColumnStats::scan(&data, &base, 1)?);
     let mut rows = AllRows::new(data.clone(), holdout, on_progress);

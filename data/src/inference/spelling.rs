@@ -13,7 +13,6 @@ use crate::inference::scan::ColumnRoles;
 use crate::source::files::Files;
 use crate::source::format::Format;
 use crate::spec::{ColumnKind, DataSpec, TaskKind};
-use crate::transform::rules::Rule;
 use std::ops::Range;
 
 /// Spreadsheet serials of 1950 to 2050, and parts of the names that their columns tend to have.
@@ -71,7 +70,7 @@ pub(crate) fn infer(
         // A target with few values, such as `3 stars`, keeps them as its labels.
         let has_labels = at == roles.target && spec.task.is_none() && !stats.quantities.is_varied();
         let quantity = quantities::reading(stats, reads_gap_marks)
-            .filter(|_| spec.rules().has(Rule::Quantities) && !is_declared)
+            .filter(|_| !is_declared)
             .filter(|reading| !has_labels || reading.unit.is_none() && !reading.time_of_day);
         let is_categorical = is_declared
             || quantity.is_none()

@@ -6,7 +6,6 @@ use crate::inference::scan::Scan;
 use crate::inference::type_mismatch::{ExpectedType, type_mismatch};
 use crate::source::format::Format;
 use crate::spec::{DataSpec, TaskKind};
-use crate::transform::rules::Rule;
 
 /// An integer target is taken as classes up to this many distinct values.
 const CLASSES_MAX: usize = 100;
@@ -100,10 +99,7 @@ pub(crate) fn infer_task(
             let rarely_recur = |labels: usize| {
                 labels > DOUBTFUL_CLASSES && 2 * labels as u64 > target.non_missing()
             };
-            match labels.is_some_and(rarely_recur)
-                && target.all_integers
-                && spec.rules().has(Rule::RareIntegers)
-            {
+            match labels.is_some_and(rarely_recur) && target.all_integers {
                 true => inferred(TaskKind::Regression, "its integers rarely recur"),
                 false => Some(infer_numeric_task(target, labels)),
             }

@@ -8,7 +8,6 @@ use crate::inference::scan::RowMetadata;
 use crate::partition::folds;
 use crate::partition::shuffle::permutation;
 use crate::spec::{DataSpec, Holdout};
-use crate::transform::rules::Rule;
 use std::collections::HashMap;
 
 /// The default partition count. There are more if they would exceed [`PARTITION_BYTES_MAX`].
@@ -158,8 +157,6 @@ struct SubsetAssignment {
     subsets: Vec<Option<Subset>>,
     /// Whether a row is the target of an example.
     is_example: Vec<bool>,
-    /// Whether rows of one time stay in one subset.
-    keeps_times_whole: bool,
 }
 
 impl SubsetAssignment {
@@ -183,7 +180,7 @@ impl SubsetAssignment {
                 is_example[*row as usize] = false;
             }
         }
-        Self { subsets, is_example, keeps_times_whole: spec.rules().has(Rule::WholeTimes) }
+        Self { subsets, is_example }
     }
 
     fn is_unassigned(&self, row: usize) -> bool {
@@ -212,7 +209,7 @@ impl SubsetAssignment {
         }
         let mut quotas = match strata {
             Some(strata) => self.stratified_quotas(&strata[..main_rows], fraction),
-            None if self.keeps_times_whole && !row_metadata.times.is_empty() => {
+            None if !row_metadata.times.is_empty() => {
                 vec![self.nearest_change_of_time(holdout_rows, order, &row_metadata.times)]
             }
             None => vec![holdout_rows],

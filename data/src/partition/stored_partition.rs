@@ -23,7 +23,7 @@ pub enum OpenError {
     Unreadable(#[from] io::Error),
     /// The file is corrupt: it does not match its digest.
     #[error("it is corrupt: its bytes have digest {found}")]
-    Damaged {
+    Corrupt {
         /// The actual BLAKE3 digest, in hexadecimal.
         found: String,
     },
@@ -53,7 +53,7 @@ pub fn open(
     io::copy(&mut bytes, &mut io::sink())?;
     let actual = bytes.file_hasher.finalize();
     if actual != digest {
-        return Err(OpenError::Damaged { found: actual.to_string() });
+        return Err(OpenError::Corrupt { found: actual.to_string() });
     }
     let blocks = bytes.blocks.map(BlockHashes::finish);
     let (partition, offsets) = read?;
@@ -316,7 +316,7 @@ mod tests {
             corrupt[at] ^= 1;
             for in_memory in [true, false] {
                 let error = open(file_of(&corrupt), digest, in_memory).unwrap_err();
-                assert!(matches!(error, OpenError::Damaged { .. }), "{at}: {error}");
+                assert!(matches!(error, OpenError::Corrupt { .. }), "{at}: {error}");
             }
         }
         let mut file = file_of(&bytes);

@@ -36,7 +36,7 @@ pub struct RawPlan {
     /// Its task; [`Task::Own`] unless it has one target of classes or numbers.
     pub problem: Problem,
     /// Warnings, one sentence each.
-    pub remarks: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 struct RawTables {
@@ -294,7 +294,7 @@ impl RawPlan {
         let target = (!schema.targets.is_empty()).then(|| schema.targets.join(", "));
         let problem = Problem { target, ..Problem::new(Vec::new(), task) };
         let missing = candidates.iter().map(|candidates| candidates.missing).collect();
-        Ok(Self { rows, split, classes, missing, schema, problem, remarks: warnings })
+        Ok(Self { rows, split, classes, missing, schema, problem, warnings })
     }
 
     /// A description of the files and their format.

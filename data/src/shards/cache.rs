@@ -113,14 +113,14 @@ impl ShardCache {
         let (before, reserve) = (state.contents.bytes(), state.contents.reserve());
         if before > 0 {
             state.contents.kept_free = reserve.max(state.contents.free()).saturating_mul(2);
-            state.make_room(0, 0);
+            state.free_up(0, 0);
         }
         state.contents.bytes() < before
     }
 
     /// Evicts until another writer's `bytes` fit, with `spares_save` also beside a checkpoint. That writer may
     /// use the reserve.
-    pub fn make_room(&self, bytes: u64, spares_save: bool) {
+    pub fn free_up(&self, bytes: u64, spares_save: bool) {
         let mut state = self.lock();
         let save = if spares_save { state.checkpoint_bytes } else { 0 };
         if !state.contents.entries.is_empty() {
@@ -134,7 +134,7 @@ impl ShardCache {
         state
     }
 
-    /// Starts the most urgent downloads for which there is room.
+    /// Starts the most urgent downloads for which there is space.
     fn start_downloads(self: &Arc<Self>, state: &mut State) {
         let limit = (DOWNLOADS_PER_SLOT * state.expected.len().max(1)).min(DOWNLOADS_MAX);
         while let Some((urgency, object)) = state.next_missing() {
@@ -142,8 +142,8 @@ impl ShardCache {
             if state.downloading.len() >= if is_demanded { 2 * limit } else { limit } {
                 return;
             }
-            let has_room = state.make_room(object.bytes, urgency);
-            if !has_room && (!is_demanded || state.room() < object.bytes) {
+            let has_space = state.free_up(object.bytes, urgency);
+            if !has_space && (!is_demanded || state.free_space() < object.bytes) {
                 if !is_demanded || !state.downloading.is_empty() {
                     return;
                 }
@@ -169,7 +169,7 @@ impl ShardCache {
                 let _ = fs::remove_file(&partial);
                 // Something else has taken the space meanwhile.
                 let is_full = error.kind() == ErrorKind::StorageFull;
-                if !(is_full && state.room() < object.bytes) {
+                if !(is_full && state.free_space() < object.bytes) {
                     state.failed.insert(key, error.to_string());
                 }
             }
@@ -203,7 +203,7 @@ impl State {
     }
 
     /// The free bytes that no download has claimed.
-    fn room(&self) -> u64 {
+    fn free_space(&self) -> u64 {
         let left = |(bytes, partial): &(u64, PathBuf)| {
             bytes.saturating_sub(partial.metadata().map_or(0, |it| it.len()))
         };
@@ -211,7 +211,7 @@ impl State {
     }
 
     /// Evicts files until `bytes` fit beside the reserve; returns whether they do.
-    fn make_room(&mut self, bytes: u64, urgency: usize) -> bool {
+    fn free_up(&mut self, bytes: u64, urgency: usize) -> bool {
         self.evict_until(bytes.saturating_add(self.contents.reserve()), urgency)
     }
 
@@ -221,7 +221,7 @@ impl State {
     /// first, after the files of other studies. A file that is expected goes only for one that is needed
     /// at once.
     fn evict_until(&mut self, needed: u64, urgency: usize) -> bool {
-        if self.room() >= needed {
+        if self.free_space() >= needed {
             return true;
         }
         let mut soonest: BTreeMap<Key, usize> = BTreeMap::new();
@@ -239,7 +239,7 @@ impl State {
         };
         let mut victims: Vec<_> = self.contents.entries.iter().filter_map(rank).collect();
         victims.sort_unstable();
-        victims.into_iter().any(|(_, key)| self.contents.evict(&key) && self.room() >= needed)
+        victims.into_iter().any(|(_, key)| self.contents.evict(&key) && self.free_space() >= needed)
     }
 }
 
@@ -260,7 +260,7 @@ impl CacheReader {
         let copies = state.expected.len().max(1) as u64 + 1;
         let bytes = checkpoint_bytes.saturating_mul(copies).saturating_add(SLACK_BYTES);
         state.contents.kept_free = state.contents.kept_free.max(bytes);
-        state.make_room(0, 0);
+        state.free_up(0, 0);
     }
 
     /// See [`ShardCache::give_way`].

@@ -95,7 +95,7 @@ pub(crate) fn corrupt_error(path: &str, format: Format, source: io::Error) -> Da
         ErrorKind::UnexpectedEof => "it is truncated".to_owned(),
         _ => source.to_string(),
     };
-    DataError::Damaged { path, format, reason }
+    DataError::Corrupt { path, format, reason }
 }
 
 /// Distinguishes disk errors, which carry an OS error code, from decompression errors.

@@ -10,7 +10,6 @@ use crate::inference::scan::Scan;
 use crate::partition::split::{NO_EXAMPLE, Split, TEST, VALIDATION};
 use crate::rows::{Cells, Chunk, ImageSize};
 use crate::spec::{DataSpec, ScalingKind};
-use crate::transform::rules::Rule;
 use crate::transform::scaling::{Moments, ScaleFit};
 use crate::transform::target_scaling::TargetScaling;
 use crate::transform::{Column, ColumnEncoding, Cycle, Transform};
@@ -35,7 +34,7 @@ pub(crate) struct Fitted {
     /// The columns excluded for target leakage.
     pub(crate) leaking_columns: Vec<String>,
     /// `None` if the transform was not fitted now.
-    pub(crate) observations: Option<Observations>,
+    pub(crate) observations: Observations,
 }
 
 /// Fits the transform on the training rows. For a classification, `classes` has the class of each
@@ -102,10 +101,9 @@ pub(crate) fn fit(
         }
     }
     observations.rare = rare;
-    let has_ranges = spec.rules().has(Rule::Ranges);
     let mut finish = |column: ColumnFitter| Column {
         range: match &column.accumulator {
-            Accumulator::Number(fit) if has_ranges => fit.range(),
+            Accumulator::Number(fit) => fit.range(),
             _ => None,
         },
         name: column.name.clone(),
@@ -116,7 +114,7 @@ pub(crate) fn fit(
     let finished = columns.into_iter().filter(is_input).map(&mut finish).collect();
     let name = |at: usize| scan.columns[at].head.name.clone();
     let transform = Transform {
-        version: spec.rules().version(),
+        version: super::VERSION,
         notation: scan.notation.clone(),
         columns: finished,
         steps: spec.window.max(1),
@@ -129,15 +127,12 @@ pub(crate) fn fit(
             .filter(|tone| *tone != Default::default()),
         time: scan.roles.time.filter(|_| spec.is_series()).map(name),
         step: None,
-        target_spelling: match has_ranges {
-            true => scan.parsers[scan.roles.target].spelling,
-            false => Default::default(),
-        },
+        target_spelling: scan.parsers[scan.roles.target].spelling,
         group: scan.roles.group.filter(|_| spec.is_series()).map(name),
     };
     let scales = classes.is_none() && spec.scaling != ScalingKind::None;
     let target_scaling = scales.then(|| TargetScaling::from_moments(&targets));
-    Ok(Fitted { transform, target_scaling, leaking_columns, observations: Some(observations) })
+    Ok(Fitted { transform, target_scaling, leaking_columns, observations })
 }
 
 /// Rejects a number such as 20241341 among dates written as digits.
@@ -197,8 +192,7 @@ impl ColumnFitter {
         let largest = low.abs().max(high.abs());
         let scaling = spec.scalings.get(&name).copied().unwrap_or(spec.scaling);
         let fit = |kind| ScaleFit::new(kind, largest, spec.seed);
-        let of_date =
-            spec.scalings.get(&name).copied().filter(|_| spec.rules().has(Rule::DateScaling));
+        let of_date = spec.scalings.get(&name).copied();
         let is_target_history = at == scan.roles.target && spec.horizon > 0;
         let accumulator = match kind {
             InferredKind::Unused(_) if is_target_history && scan.columns[at].numbers > 0 => {

@@ -3,7 +3,7 @@
 
 use super::{Transform, VERSION};
 
-/// A way of reading or fitting that some transform version has introduced.
+/// A way of reading cells that some transform version has introduced.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Rule {
     /// Escapes are decoded in cells and folder names, and blanks before a quote are skipped.
@@ -20,18 +20,6 @@ pub(crate) enum Rule {
     MatchByValue,
     /// Images honour alpha and EXIF orientation.
     ImageTone,
-    /// Today's code can fit the transform again from the data.
-    Refit,
-    /// Numbers with units, times of day and gap marks are read, and a second header is an error.
-    Quantities,
-    /// A target of integers that rarely recur is a regression.
-    RareIntegers,
-    /// A split never separates rows of one time.
-    WholeTimes,
-    /// The transform records the columns' ranges and the target's spelling.
-    Ranges,
-    /// `data.scalings` applies to dates.
-    DateScaling,
 }
 
 /// The rules of one transform version.
@@ -47,14 +35,9 @@ impl Rules {
         use Rule::*;
         let since = match rule {
             Escapes | FooterRows | Durations | ExactTimes | ColumnSpelling | MatchByValue
-            | ImageTone | Refit => 2,
-            Quantities | RareIntegers | WholeTimes | Ranges | DateScaling => 3,
+            | ImageTone => 2,
         };
         self.0 >= since
-    }
-
-    pub(crate) fn version(self) -> u32 {
-        self.0
     }
 }
 

@@ -36,7 +36,6 @@ impl ImageFolder {
     pub(crate) fn in_folder(
         folder: &Path,
         size: Option<[u32; 2]>,
-        has_version_1_files: bool,
     ) -> Result<Option<Self>, DataError> {
         let is_training = |path: &PathBuf| path.is_dir() && has_name(path, &["train", "training"]);
         let is_other =
@@ -55,9 +54,6 @@ impl ImageFolder {
         let mut paths = Vec::new();
         let mut skipped = Examples::default();
         collect(root, DEPTH_MAX, &mut paths, &mut skipped)?;
-        paths.retain(|path| {
-            !has_version_1_files || is_read_by_version_1(&relative_name(root, path))
-        });
         match paths.is_empty() {
             true => Ok(None),
             false => Self::from_paths(root, paths, size)
@@ -163,12 +159,6 @@ fn collect(
         }
     }
     Ok(())
-}
-
-fn is_read_by_version_1(relative: &str) -> bool {
-    let name = relative.to_ascii_lowercase();
-    [".png", ".jpg", ".jpeg"].iter().any(|end| name.ends_with(end))
-        && !name.split('/').any(|part| part.starts_with('_'))
 }
 
 fn has_image_signature(path: &Path) -> bool {

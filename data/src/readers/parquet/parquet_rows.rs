@@ -232,7 +232,7 @@ pub(crate) fn catch_corrupt<T>(
     result.map_err(|error| {
         let path = path.to_owned();
         let reason = error.to_string();
-        DataError::Damaged { path, format: Format::Parquet, reason }
+        DataError::Corrupt { path, format: Format::Parquet, reason }
     })
 }
 
