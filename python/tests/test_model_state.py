@@ -2,7 +2,6 @@
 
 import collections
 import hashlib
-import json
 import multiprocessing
 import os
 import pathlib
@@ -317,20 +316,12 @@ def test_loading_keeps_the_objects_of_build_and_works_twice(tmp_path):
     assert_same_weights(model, plain_loop(Base, {}))
 
 
-def test_an_older_study_keeps_its_checkpoints(tmp_path):
-    hops = Hops(Base, tmp_path, complete_state=False).train()
-    content = hops.checkpoints[-1]
-    header = json.loads(content[8 : 8 + int.from_bytes(content[:8], "little")])
-    assert list(json.loads(header["__metadata__"]["wallaby"])) == ["net", "optimizer"]
-    assert_same_weights(hops.model(), plain_loop(Base, {}))
-
-
 @pytest.mark.parametrize("layout", [1, 2])
 def test_a_stored_checkpoint_loads_and_trains_on(tmp_path, layout):
     """Each was saved after two epochs."""
     names = ["average_that_rebinds_its_data", "replay_buffer", "records_slots_and_enums", "accumulation"]
     cls, config = (Base, {}) if layout == 1 else (Generated, {"idioms": names})
-    hops = Hops(cls, tmp_path, config, complete_state=layout == 2)
+    hops = Hops(cls, tmp_path, config)
     hops.state = str(pathlib.Path(__file__).parents[2] / f"tests/fixtures/class-{layout}.state")
     for shard in range(3):
         hops.unit("train", 3, shard)

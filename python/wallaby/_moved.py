@@ -9,7 +9,7 @@ from typing import Any, Optional
 _SAME_NAME = """
     _cluster.frames _code.caller_state _code.definitions _code.recorded_class _code.script _code.stored_code
     _host.fork_safety _host.open_writers _host.project_code _host.scratch _identity.array_content
-    _identity.fingerprint _identity.identity _identity.inputs _identity.legacy_identity _identity.loaded_modules
+    _identity.fingerprint _identity.identity _identity.inputs _identity.loaded_modules
     _models.determinism _models.inherit _models.keras_batches _models.keras_losses _models.skew _study.catalog
     _study.choices _study.foreign_names _study.manifest _study.plan _study.prior_results _study.scoring
     _trial.output_checks _trial.shared_state _trial.units

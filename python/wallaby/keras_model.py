@@ -46,7 +46,7 @@ class KerasModel:
 
         keras.utils.set_random_seed(random.getrandbits(31))
         total, samples, fit = 0.0, 0, fit_of(self)
-        class_weight = getattr(self, "class_weight", None) if baseline.of(self) else None
+        class_weight = getattr(self, "class_weight", None)
         if fit:
             fit.begin_partition(rows.epoch)
         for x, y, weights in self._batches(rows, True):
@@ -192,7 +192,7 @@ def fit_of(model: Any) -> Optional[keras_callbacks.Fit]:
 
 
 def finish_build(model: KerasModel, epochs: Optional[int] = None) -> None:
-    """Studies from before format 9 pass no `epochs`, and call no callbacks."""
+    """Without `epochs`, no callbacks are called."""
     import keras
 
     vars(model)["_built"] = _layout(model._variables())
@@ -219,24 +219,8 @@ def unsaved_settings(model: KerasModel) -> dict[str, Any]:
     if type(model).save is not KerasModel.save:
         return {}
     network = model.model
-    settings = {"the compiled loss": network.loss}
-    if baseline.of(model):
-        return {
-            **settings,
-            "the compiled loss weights": repr(getattr(network._compile_loss, "_user_loss_weights", None)),
-        }
-    for part in (*network._flatten_layers(), network.optimizer):
-        public = ((name, it) for name, it in vars(part).items() if not name.startswith("_") and name != "built")
-        settings |= {f"{part.name}.{name}": repr(it) for name, it in public if _is_json(it)}
-    for name, value in vars(model).items():
-        if name not in ("config", "_built") and not _is_json(value):
-            is_comparable = isinstance(value, (tuple, set, list, dict)) or hasattr(value, "tolist")
-            settings[f"self.{name}"] = _content(value) if is_comparable else id(value)
-    return settings
-
-
-def _content(value: Any) -> object:
-    return value.tobytes() if hasattr(value, "tobytes") else repr(value)
+    weights = getattr(network._compile_loss, "_user_loss_weights", None)
+    return {"the compiled loss": network.loss, "the compiled loss weights": repr(weights)}
 
 
 def _scalars(results: Mapping[str, Any]) -> dict[str, float]:

@@ -219,7 +219,7 @@ def _renew_iterator(loop: Any) -> None:
 
 
 class _Reporter(_callbacks.Checkpoint):  # type: ignore[misc]
-    """Reports once per epoch: outside a trial, in earlier studies, and where `Fit` does not support Lightning.
+    """Reports once per epoch: outside a trial, in a command that hops, and where `Fit` does not support Lightning.
 
     Lightning runs a `Checkpoint` last, after the module has logged its epoch and `EarlyStopping` has seen it.
     It is added late because one that is passed to `Trainer` replaces the default `ModelCheckpoint`.
@@ -236,7 +236,7 @@ class _Reporter(_callbacks.Checkpoint):  # type: ignore[misc]
     def on_train_epoch_start(self, trainer: Any, pl_module: Any) -> None:
         """Lightning's checkpoint has no random state. It is restored this late so that a split in `setup` or
         `train_dataloader` draws the same numbers as in the first process."""
-        if self._generators or "WALLABY_EXACT_RESUME" not in os.environ:
+        if self._generators or not preemption.resumes():
             return
         self._generators = Generators(pl_module.device, lightning_fit.flattened(trainer.train_dataloader))
         if str(trainer.ckpt_path) == self._path and self._generators_file(trainer).exists():

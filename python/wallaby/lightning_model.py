@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from typing import Any, Optional
 
 from ._models import determinism, lightning_loop
-from ._state import baseline
 from .models import TorchModel, batch_size, is_pair, mean_loss, own_callbacks
 
 # The study decides when a trial ends, what is saved and which data is read.
@@ -44,8 +43,8 @@ class LightningModel(TorchModel):
 
     def train(self, rows: Any) -> Optional[dict[str, float]]:
         """Trains for one pass over a partition and returns the mean training loss as `loss`."""
-        loop, closes_epoch = self._loop, rows._closes_epoch and bool(baseline.of(self))
-        if rows.epoch > self._epoch + 1 and baseline.of(self):
+        loop, closes_epoch = self._loop, rows._closes_epoch
+        if rows.epoch > self._epoch + 1:
             raise RuntimeError(
                 "the module is an epoch behind: call super().end_epoch(epoch, metrics) in end_epoch"
             )
@@ -111,7 +110,7 @@ class LightningModel(TorchModel):
     def _size_of(self, batch: Any) -> int:
         return batch_size(batch) if is_pair(batch) else self._loop.size_of(batch)
 
-    def _complete_build(self, data: dict[str, Any], keeps_all: bool) -> None:
+    def _complete_build(self, data: dict[str, Any]) -> None:
         import torch
 
         if self._precision() == "float16":
@@ -121,13 +120,9 @@ class LightningModel(TorchModel):
         settings = {"max_epochs": data.get("epochs", -1), "gradient_clip_val": self.gradient_clip_val}
         first = next(self.net.parameters(), None)
         settings["device"] = torch.device(self.device) if first is None else first.device
-        if keeps_all:
-            settings["accumulate_grad_batches"] = getattr(self, "accumulate_grad_batches", 1)
-            settings["gradient_clip_algorithm"] = getattr(self, "gradient_clip_algorithm", None)
-            settings["callbacks"] = own_callbacks(self) or []
-        else:
-            self.net.log, self.net.log_dict = self._log.log, self._log.log_dict
-            self.net.configure_optimizers = functools.partial(self._note_schedule, self.net.configure_optimizers)
+        settings["accumulate_grad_batches"] = getattr(self, "accumulate_grad_batches", 1)
+        settings["gradient_clip_algorithm"] = getattr(self, "gradient_clip_algorithm", None)
+        settings["callbacks"] = own_callbacks(self) or []
         self._loop = lightning_loop.Loop(self.net, settings, functools.partial(self._count_steps, data))
         trainer = self._loop.trainer
         trainer.precision_plugin.forward_context = self._autocast
@@ -143,19 +138,6 @@ class LightningModel(TorchModel):
                     f"{type(owner).__name__} has {', '.join(names)}, which LightningModel does not call: the "
                     "study provides the data, saves the model and ends the trial"
                 )
-
-    def _note_schedule(self, configure: Any) -> Any:
-        """A checkpoint from before format 9 has the scheduler's settings, and `verify` compares its bytes."""
-        configured = last = configure()
-        while isinstance(last, (list, tuple)) and last:
-            last = last[-1]
-        given = last if isinstance(last, dict) else {}
-        if "optimizer" in given:
-            inner = given.get("lr_scheduler")
-            monitor = {"monitor": given["monitor"]} if "monitor" in given and inner is not None else {}
-            given = {**monitor, **(inner if isinstance(inner, dict) else {})}
-        self._schedule = {name: it for name, it in given.items() if name != "scheduler"}
-        return configured
 
     def _count_steps(self, data: dict[str, Any]) -> int:
         """An upper bound, since partitions differ in size and batches do not span them."""

@@ -6,7 +6,6 @@ import copy
 import functools
 import itertools
 import os
-import types
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Callable, Optional
 
@@ -195,8 +194,6 @@ class TorchModel:
         parts = self._parts()
         state = {name: value for name, value in vars(self).items() if name != "config" and _is_plain(value)}
         state |= {name: part.state_dict() for name, part in parts.items()}
-        if "_built" in vars(self) and (now := checkpoint.changed_structure(parts, vars(self)["_built"].structure)):
-            state[_STRUCTURE] = now
         checkpoint.write(path, state)
 
     def load(self, path: str) -> None:
@@ -266,7 +263,7 @@ class TorchModel:
         first = next(self.net.parameters(), None)
         return value if first is None else value.to(first.device)
 
-    def _complete_build(self, data: dict[str, Any], keeps_all: bool) -> None:
+    def _complete_build(self, data: dict[str, Any]) -> None:
         """For subclasses of ours that derive parts from what `build` has set."""
 
     def _precision(self) -> Optional[str]:
@@ -364,18 +361,16 @@ def mean_loss(model: Any, rows: Any, total: float, samples: int) -> dict[str, fl
     return {}
 
 
-def finish_build(model: TorchModel, data: dict[str, Any], keeps_all: bool = False) -> None:
-    """Completes what `build` has set up. Checkpoints of older studies, without `keeps_all`, keep their layout."""
+def finish_build(model: TorchModel, data: dict[str, Any]) -> None:
+    """Completes what `build` has set up."""
     import torch
 
     move_to_device(model)
-    model._complete_build(data, keeps_all)
+    model._complete_build(data)
     if model._precision() == "float16":
         device = next(model.net.parameters()).device.type
         general = getattr(torch.amp, "GradScaler", None)
         vars(model)["_loss_scaler"] = general(device) if general else torch.cuda.amp.GradScaler()
-    if "epochs" in data and not keeps_all:
-        vars(model)["_built"] = types.SimpleNamespace(structure=checkpoint.structure(model._parts()))
 
 
 def part_types(model: Any) -> dict[str, type]:

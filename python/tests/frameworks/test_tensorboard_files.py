@@ -63,7 +63,7 @@ class Writers(UserProject):
         self.write("train.py", FOLDER + script)
         model = {"command": f"{sys.executable} train.py {{x}}"}
         objective = {"metric": metric, "direction": "minimize", **({"file": file} if file else {})}
-        return self.study(model, trials, edition=2027, objective=objective)
+        return self.study(model, trials, objective=objective)
 
     def results(self):
         return list(zip(self.column("objective"), self.column("epochs"), strict=True))

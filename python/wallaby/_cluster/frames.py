@@ -6,7 +6,6 @@ import os
 import pathlib
 import shutil
 import uuid
-import warnings
 from collections.abc import Iterable
 from typing import Any, Callable, Optional
 
@@ -57,19 +56,9 @@ def stage(
             raise ValueError("data has no rows")
         shards.sort(key=lambda shard: shard[1])
         folder = store / hashlib.sha256("".join(digest for _, digest in shards).encode()).hexdigest()[:16]
-        # Tells the folder of a table study from one that 0.3 has trained a class on.
-        mark = folder.with_suffix(".table")
-        if shuffle and folder.exists() and not mark.exists():
-            warnings.warn(
-                f"an earlier release wrote this data without shuffling it, and its studies go on with that; "
-                f"delete {folder} to start a new study on shuffled rows",
-                stacklevel=4,
-            )
-        elif shuffle:
+        if shuffle:
             folder = folder.with_name(f"{folder.name}-shuffled")
             shards = shards if folder.exists() else _shuffled(staging, shards, shuffle)
-        elif not folder.exists():
-            mark.touch()
         if not folder.exists():
             # Attempts that the engine has discarded stay behind.
             (staging / "whole").mkdir()

@@ -1,5 +1,6 @@
-"""Safetensors files, and a class's checkpoint in studies from before format 9: its state dicts and plain values.
+"""Safetensors files, and version 1 of a class's checkpoint: its state dicts and plain values.
 
+Stored studies have that version, and `save` writes it outside a study, where the state after `build` is unknown.
 The encoding is deterministic and contains no pickled code.
 """
 
@@ -7,7 +8,7 @@ import json
 import math
 import mmap
 import struct
-from typing import Any, Optional
+from typing import Any
 
 _TYPES = {"F32": "<f4", "I32": "<i4", "U8": "u1", "I64": "<i8", "F64": "<f8", "BOOL": "?"}
 
@@ -134,39 +135,10 @@ def header(sizes: dict[str, int], metadata: dict[str, str]) -> bytes:
     return struct.pack("<Q", len(text)) + text
 
 
-def structure(parts: dict[str, Any]) -> dict[str, Any]:
-    """What state dicts omit: which parameters are frozen, which ones each optimizer group has, and settings of
-    modules, such as a dropout rate."""
-    parameters = _parameters(parts)
-    names = {id(parameter): name for name, parameter in parameters.items()}
-    groups = {
-        name: [[names.get(id(it)) for it in group["params"]] for group in part.param_groups]
-        for name, part in parts.items()
-        if hasattr(part, "add_param_group")
-    }
-    settings = {
-        f"{name}.{key}": value
-        for name, module in _modules(parts).items()
-        for key, value in vars(module).items()
-        if isinstance(value, (bool, int, float, str)) and key != "training" and not key.startswith("_")
-    }
-    return {
-        "frozen": [name for name, it in parameters.items() if not it.requires_grad],
-        "groups": groups,
-        "settings": settings,
-    }
-
-
-def changed_structure(parts: dict[str, Any], built: dict[str, Any]) -> Optional[dict[str, Any]]:
-    """The `structure`, with only the settings that differ from `built`; None if nothing does."""
-    now, before = structure(parts), built["settings"]
-    now["settings"] = {name: it for name, it in now["settings"].items() if before.get(name, it) != it}
-    return now if now != {**built, "settings": {}} else None
-
-
 def restructure(parts: dict[str, Any], saved: dict[str, Any]) -> None:
-    """Gives newly built parts a saved `structure`."""
-    parameters, frozen, built = _parameters(parts), set(saved["frozen"]), structure(parts)["groups"]
+    """Restores what state dicts omit: frozen parameters, optimizer groups, and settings such as a dropout rate."""
+    parameters, frozen = _parameters(parts), set(saved["frozen"])
+    names = {id(parameter): name for name, parameter in parameters.items()}
     for name, parameter in parameters.items():
         parameter.requires_grad_(name not in frozen)
     modules = _modules(parts)
@@ -174,8 +146,8 @@ def restructure(parts: dict[str, Any], saved: dict[str, Any]) -> None:
         module, _, key = name.rpartition(".")
         setattr(modules[module], key, value)
     for name, groups in saved["groups"].items():
-        if groups != built[name]:
-            optimizer = parts[name]
+        optimizer = parts[name]
+        if groups != [[names.get(id(it)) for it in group["params"]] for group in optimizer.param_groups]:
             optimizer.param_groups.clear()
             for group in groups:
                 optimizer.add_param_group({"params": [parameters[it] for it in group]})

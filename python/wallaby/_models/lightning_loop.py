@@ -203,7 +203,7 @@ class Loop:
         self.set_metrics(metrics)
         self.trainer.fit_loop.on_advance_end()
         if not self.has_finished_epoch:
-            # A study from before format 9 does not tell the last batch, and steps its schedulers here.
+            # A checkpoint of version 1 was saved before the schedulers had stepped.
             for is_plateau in (False, True):
                 self._batches.update_lr_schedulers("epoch", update_plateau_schedulers=is_plateau)
         self._state.batches.is_last_batch = False

@@ -83,7 +83,7 @@ def in_trial() -> bool:
 
 
 def may_resume() -> bool:
-    """Studies of earlier releases do not set the variable, and restore a folder only if the trial resumes."""
+    """A command that hops lacks the variable, and always gets its folder."""
     return in_trial() and os.environ.get("WALLABY_RESUMES") != "false"
 
 

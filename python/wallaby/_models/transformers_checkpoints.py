@@ -23,7 +23,7 @@ def output_dir(place: places.Place, wanted: str) -> pathlib.Path:
     """The user's if it is in the trial's folder, and no other training has saved there."""
     if "output_dir" in place.record:
         return programs.folder() / str(place.record["output_dir"])
-    # A study of an earlier release has no record, and resumes only from the place itself.
+    # Without a record, a training resumes only from the place itself.
     is_free = (
         "WALLABY_RESUMES" in os.environ and places.is_in_folder(wanted) and not _checkpoints(pathlib.Path(wanted))
     )

@@ -29,7 +29,7 @@ class Training:
     def __init__(self, trainer: Any):
         self._trainer, self._args = trainer, trainer.args
         self.place = places.claim(_identity(trainer), trainer.is_world_process_zero(), _from_first_rank)
-        #: What it resumes from, and the position there. An earlier release has recorded no position.
+        #: What it resumes from, and the position there. A stored checkpoint may have no position.
         self.checkpoint, self._position = checkpoints.newest(self.place)
         self._follows_batches = transformers_batches.is_supported(trainer)
         self._wrapped: list[tuple[Any, str, Any]] = []

@@ -154,6 +154,6 @@ def transient_names(model: Any) -> list[str]:
 
 
 def of(model: Any) -> Optional[Baseline]:
-    """None in a study from before this kind of checkpoint, and outside a study."""
+    """None outside a study."""
     found = getattr(model, "__dict__", {}).get("_as_built")
     return found if isinstance(found, Baseline) else None

@@ -19,14 +19,14 @@ _LARGE_BYTES = 64 << 20
 
 
 def built(cls: Any, config: _Json, data: _Json, seed: Optional[int]) -> Any:
-    """`seed` is what the generators were seeded with; None in a study from before format 9."""
+    """`seed` is what the generators were seeded with; None for a model that only predicts."""
     model = cls()
     model.config = config
     model.build(config, data)
     if isinstance(model, models.TorchModel):
-        models.finish_build(model, data, keeps_all=seed is not None)
+        models.finish_build(model, data)
     elif isinstance(model, keras_model.KerasModel):
-        keras_model.finish_build(model, None if seed is None else data["epochs"])
+        keras_model.finish_build(model, None if seed is None else data.get("epochs"))
     if seed is not None and isinstance(model, (models.TorchModel, keras_model.KerasModel)):
         vars(model)["_as_built"] = baseline.Baseline(model, seed)
     return model
@@ -115,24 +115,20 @@ class Instances:
         return trial
 
     def _build(self, order: _Json, config: _Json) -> Any:
-        keeps_all = order.get("complete_state")
         if self._is_large:
             gc.collect()
         if self._is_keras:
             keras_model.reset()
         has_compiled = getattr(sys.modules.get("torch._dynamo.utils"), "counters", None)
-        if keeps_all and has_compiled and repr(config) != self._last_config:
+        if has_compiled and repr(config) != self._last_config:
             # Dynamo keeps a few graphs for each function, and runs it uncompiled once they are used up.
             sys.modules["torch._dynamo"].reset()
         self._last_config = repr(config)
         pretrained.begin_build()
         number_hooks(0)
         generators.seed(order["trial_seed"])
-        trial = built(
-            self._class, copy.deepcopy(config), order["data"], order["trial_seed"] if keeps_all else None
-        )
-        if keeps_all:
-            determinism.after_build(getattr(trial, "deterministic", True) is not False)
+        trial = built(self._class, copy.deepcopy(config), order["data"], order["trial_seed"])
+        determinism.after_build(getattr(trial, "deterministic", True) is not False)
         if as_built := baseline.of(trial):
             self._is_large = sum(map(buffers.size, as_built.buffers().values())) > _LARGE_BYTES
         return trial

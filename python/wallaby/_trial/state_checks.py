@@ -90,11 +90,8 @@ class Globals(shared_state.Snapshot):
 
 
 @contextlib.contextmanager
-def watching_shared(trial: Any, order: dict[str, Any]) -> Iterator[None]:
+def watching_shared(trial: Any) -> Iterator[None]:
     """Names the class attributes and globals that a unit changes."""
-    if not order.get("complete_state"):
-        yield
-        return
     cls = type(trial)
     # `_class_values` covers the class itself.
     ignored = {*baseline.transient_names(trial), cls.__name__, "__class__"}
@@ -108,11 +105,8 @@ def watching_shared(trial: Any, order: dict[str, Any]) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def watching(trial: Any, rows: Any, order: dict[str, Any]) -> Iterator[None]:
+def watching(trial: Any, rows: Any) -> Iterator[None]:
     """Surrounds a training pass."""
-    if not order.get("complete_state"):
-        yield
-        return
     with contextlib.closing(Gradients(is_needed=has_own_checkpoint(trial))) as gradients:
         yield
     # An override that calls ours saves them.

@@ -67,12 +67,12 @@ class Units:
             trial.save(order["next"])
             return {"metrics": {}}
         if order["do"] != "train":
-            with state_checks.watching_shared(trial, order):
+            with state_checks.watching_shared(trial):
                 return self._validate(trial, order)
         self._wire.enter("saving")
-        is_own = order.get("complete_state") and state_checks.has_own_checkpoint(trial)
+        is_own = state_checks.has_own_checkpoint(trial)
         before = comparison.values(trial) if is_own else {}
-        with state_checks.watching_shared(trial, order):
+        with state_checks.watching_shared(trial):
             self._wire.enter("training")
             number_hooks(order["unit_seed"])
             # The checkpoint test has not covered the hook, so its model is reloaded.
@@ -116,7 +116,7 @@ class Units:
         rows = rows_of(order, self._wire.progress)
         labels = _count_labels(rows, order)
         rows._closes_epoch = order.get("closes_epoch", False)
-        with state_checks.watching(trial, rows, order):
+        with state_checks.watching(trial, rows):
             metrics: Metrics = trial.train(rows) or {}
         if labels:
             self._skew.trained(order["trial"], labels, metrics)
