@@ -16,7 +16,7 @@ import tempfile
 import time
 
 ROUNDS = 3
-STUDY = f"""edition = 2027
+STUDY = f"""
 model.command = "{sys.executable} train.py"
 objective.metric = "loss"
 budget.trials = 1

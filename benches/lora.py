@@ -53,7 +53,8 @@ class Lora(wallaby.TorchModel):
 
 
 def measure(name: str, way: str) -> str:
-    space, settings = {"name": name, "way": way}, {"data.format": "files", "data.validation": "held"}
+    space = {"name": name, "way": way}
+    settings = {"data.format": "files", "data.validation": "held", "data.partitions": SHARDS}
     study = wallaby.run(
         Lora, data="train-*", space=space, trials=1, epochs=1, slots=1, settings=settings, name=way
     )

@@ -1,4 +1,4 @@
-"""Three users share six nodes on loopback, with the edition's defaults.
+"""Three users share six nodes on loopback, with the default settings.
 
     python3 benches/sharing.py WALLABY    # about 6 minutes
 
@@ -39,7 +39,7 @@ def submit(fleet: Fleet, user: str, name: str, priority: int, trials: int, steps
     file = fleet.root / f"project/{name}.toml"
     command = f"python3 {fleet.root}/train.py {fleet.root}/steps {steps} {name} {{x}}"
     file.write_text(
-        f"edition = 2027\nmodel.command = '{command}'\nobjective.metric = 'loss'\n"
+        f"model.command = '{command}'\nobjective.metric = 'loss'\n"
         f"search = {{ sampler = 'grid', space.x = {list(range(1, trials + 1))} }}"
     )
     os.environ["USER"] = user

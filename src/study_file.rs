@@ -15,10 +15,10 @@ mod constraints;
 mod custom_space;
 mod data_layout;
 mod data_section;
+mod defaults;
 mod diagnostic;
 mod domains;
 mod dynamic;
-mod edition;
 mod excerpt;
 pub(crate) mod field;
 #[doc(hidden)]
@@ -65,7 +65,6 @@ use sink::DiagnosticSink;
 use std::collections::BTreeSet;
 use std::path::Path;
 use tree::{NodeValue, Origin, Table};
-use wallaby_core::compat::{Feature, Rules};
 use wallaby_core::models::Models;
 use wallaby_core::program::{Dynamic, KEEP};
 use wallaby_core::seed::Seed;
@@ -73,11 +72,11 @@ use wallaby_core::spec::Scheduling;
 use wallaby_core::spec::{Budget, Ranking, Search, Spec};
 use wallaby_core::workload::{ProgramKind, Workload};
 use wallaby_data::{DataError, Problem};
-use wallaby_links::protocol::Protocols;
 use wallaby_train::Declared;
 use wallaby_train::DeviceKind;
 
-pub use crate::deprecated::study_file::*;
+/// A top-level key that is accepted, and has no effect.
+const EDITION: &str = "edition";
 
 /// A validated study file, with defaults filled in.
 #[derive(Debug, Clone, PartialEq)]
@@ -102,9 +101,7 @@ pub struct StudyFile {
     pub run: RunSection,
     /// `None` for built-in models.
     pub(crate) program: Option<ProgramSections>,
-    /// What its edition has set, as a sentence.
-    pub(crate) edition: Option<String>,
-    /// The dotted keys that the file, its edition or an override sets.
+    /// The dotted keys that the file or an override sets.
     pub(crate) stated: BTreeSet<String>,
     /// `None` unless it was read from a file.
     pub(crate) origin: Option<FileOrigin>,
@@ -141,33 +138,49 @@ impl StudyFile {
         overrides: &[String],
         families: &[Declared],
     ) -> Result<Self, Diagnostics> {
-        let mut report = DiagnosticSink::new(name, SECTIONS);
-        let Some(mut root) = read_tree(text, name, &mut report) else {
-            return Err(report.into_diagnostics());
-        };
-        overrides::apply(&mut root, overrides, &mut report);
-        Self::from_tree(root, name, families, report)
+        let (root, report) = read_with_overrides(text, name, overrides)?;
+        Self::from_user_tree(root, name, families, report)
+    }
+
+    /// Parses the [canonical](StudyFile::canonical) document of a stored study. It has the defaults
+    /// that the study started with, so a key that it lacks stays unset.
+    pub(crate) fn parse_stored(
+        document: &str,
+        overrides: &[String],
+        families: &[Declared],
+    ) -> Result<Self, Diagnostics> {
+        let name = "study.json";
+        let (root, report) = read_with_overrides(document, name, overrides)?;
+        let stated = explicit_keys(&root);
+        Self::from_tree(root, stated, name, families, report)
+    }
+
+    fn from_user_tree(
+        mut root: Table,
+        name: &str,
+        families: &[Declared],
+        report: DiagnosticSink,
+    ) -> Result<Self, Diagnostics> {
+        root.remove(EDITION);
+        let stated = explicit_keys(&root);
+        defaults::apply(&mut root);
+        Self::from_tree(root, stated, name, families, report)
     }
 
     fn from_tree(
         mut root: Table,
+        stated: BTreeSet<String>,
         name: &str,
         families: &[Declared],
         mut report: DiagnosticSink,
     ) -> Result<Self, Diagnostics> {
-        let edition = edition::apply(&mut root, &mut report);
-        let mut stated = explicit_keys(&root);
-        if stated.contains("budget.progress") {
-            // Its `total` states the epochs.
-            stated.insert("budget.epochs".to_owned());
-        }
         custom_space::normalize(&mut root, families, &mut report);
         if dynamic::is_dynamic(&root) {
             dynamic::set_defaults(&mut root);
         }
         let auto = auto::PendingAuto::take(&mut root, families);
         let study = check(&root, name, families, &mut report);
-        report.finish(Self { edition, stated, auto, ..study })
+        report.finish(Self { stated, auto, ..study })
     }
 
     /// Errors that are found after the data is read will show their line of `text`.
@@ -265,34 +278,36 @@ impl StudyFile {
             partitions_per_epoch: self.data.partitions_per_epoch,
             shuffles_order: None,
             trains_in_visits: None,
-            tunes_kernels: (self.trains_networks()
-                && Protocols::own().newest >= Feature::TunedKernels.protocol())
-            .then_some(true),
+            converted: None,
             program: program.map(|program| program.spec.clone()),
             scheduling: Some(self.scheduling())
                 .filter(|scheduling| *scheduling != Scheduling::default()),
         });
         let mut spec =
             spec.map_err(|errors| errors.with_source(self.source.as_deref().unwrap_or_default()))?;
-        Rules::for_new(&spec).store(&mut spec);
+        spec.derive_settings();
         Ok(spec)
     }
 }
 
-fn read_tree(text: &str, name: &str, report: &mut DiagnosticSink) -> Option<Table> {
+/// The tree of a file with `overrides` applied, and the errors in those.
+fn read_with_overrides(
+    text: &str,
+    name: &str,
+    overrides: &[String],
+) -> Result<(Table, DiagnosticSink), Diagnostics> {
+    let mut report = DiagnosticSink::new(name, SECTIONS);
     let is_json =
         Path::new(name).extension().is_some_and(|extension| extension.eq_ignore_ascii_case("json"));
     match if is_json { json_tree::parse(text) } else { toml_tree::parse(text) } {
-        Ok(tree::TreeNode { content: NodeValue::Table(root), .. }) => Some(root),
-        Ok(node) => {
-            report.add(node.origin, "", None, "expected a table", None);
-            None
+        Ok(tree::TreeNode { content: NodeValue::Table(mut root), .. }) => {
+            overrides::apply(&mut root, overrides, &mut report);
+            return Ok((root, report));
         }
-        Err((origin, problem)) => {
-            report.add(origin, "", None, problem, None);
-            None
-        }
+        Ok(node) => report.add(node.origin, "", None, "expected a table", None),
+        Err((origin, problem)) => report.add(origin, "", None, problem, None),
     }
+    Err(report.into_diagnostics())
 }
 
 /// The dotted keys that are set in each section and in the policy.
@@ -303,7 +318,20 @@ fn explicit_keys(root: &Table) -> BTreeSet<String> {
         let prefix = path.join(".");
         table.into_iter().flatten().map(move |(key, _)| format!("{prefix}.{key}"))
     };
-    sections.chain([vec!["search", "policy"]]).flat_map(keys).collect()
+    let mut stated: BTreeSet<String> =
+        sections.chain([vec!["search", "policy"]]).flat_map(keys).collect();
+    if stated.contains("budget.progress") {
+        // Its `total` states the epochs.
+        stated.insert("budget.epochs".to_owned());
+    }
+    if overrides::table_at(root, &["search"])
+        .and_then(|search| search.get("sampler"))
+        .is_some_and(|sampler| sampler.content == NodeValue::Text(auto::AUTO.to_owned()))
+    {
+        // It asks for the default.
+        stated.remove("search.sampler");
+    }
+    stated
 }
 
 /// Validates all sections. Invalid values get placeholders, which never escape, because `report`
@@ -359,7 +387,6 @@ fn check(
         budget,
         run: run_section::check(root, folder, report),
         program,
-        edition: None,
         stated: BTreeSet::new(),
         auto: None,
         file: file.to_owned(),

@@ -58,7 +58,6 @@ def run_wallaby(wallaby: str, command: list[str], folder: Path, seed: int) -> tu
     """Returns the seconds and the epochs that it has used."""
     scales = {True: "log", False: "linear"}
     study = {
-        "edition": 2027,
         "study": {"seed": seed},
         "model": {"command": " ".join([*command, *(f"{{{name}}}" for name in SPACE)])},
         "search": {"space": {name: dict(low=a, high=b, scale=scales[log]) for name, (a, b, log) in SPACE.items()}},

@@ -40,7 +40,6 @@ def clicks(seed: int) -> Any:
 if __name__ == "__main__":
     train, validation = ray.data.from_arrow([clicks(seed) for seed in range(3)]), ray.data.from_arrow(clicks(3))
     search: dict[str, Any] = {
-        "edition": 2027,
         "space": {"rate": [1e-3, 1e-2], "decay": [1e-4, 1e-5]},
         "sampler": "grid",
         "epochs": 2,

@@ -31,8 +31,6 @@ if __name__ == "__main__":
     )
     space = {"rate": dict(low=1e-4, high=1e-2, scale="log"), "batch_size": [16, 64]}
     with wallaby.spark.cluster(spark) as cluster:
-        study = wallaby.run(
-            Net, data=train, target="label", space=space, trials=3, epochs=2, cluster=cluster, edition=2027
-        )
+        study = wallaby.run(Net, data=train, target="label", space=space, trials=3, epochs=2, cluster=cluster)
     print(study.best)
     study.best.predict(test, output_columns=["predicted"]).select("label", "predicted").show(5)

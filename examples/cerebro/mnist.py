@@ -33,7 +33,7 @@ def digits(name: str, count: int) -> Any:
 if __name__ == "__main__":
     space = {"rate": dict(low=1e-3, high=1e-2, scale="log"), "batch_size": [32, 64]}
     train, test = digits("train", 6000), digits("t10k", 1000)
-    search: dict[str, Any] = {"edition": 2027, "trials": 3, "epochs": 2, "settings": {"data.raw": True}}
+    search: dict[str, Any] = {"trials": 3, "epochs": 2, "settings": {"data.raw": True}}
     with wallaby.ray.cluster(nodes=3) as cluster:
         study = wallaby.run(Net, data=train, test=test, target="label", space=space, cluster=cluster, **search)
     print(study.best, study.best.test)

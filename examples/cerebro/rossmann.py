@@ -43,7 +43,6 @@ if __name__ == "__main__":
         "batch_size": 100,
     }
     search: dict[str, Any] = {
-        "edition": 2027,
         "metric": "mae",
         "trials": 3,
         "epochs": 2,

@@ -73,9 +73,6 @@ pub(super) fn check(args: &CheckArgs, registry: &Registry) -> CommandResult {
     if let Some(forecast) = Forecast::of(&analysis, None) {
         show(&format!("{}\n", forecast.text()));
     }
-    if let Some(edition) = &analysis.file.edition {
-        show(&format!("{edition}\n"));
-    }
     if let Some(hint) = pruning_hint(&analysis) {
         show(&format!("hint: {hint}\n"));
     }

@@ -16,7 +16,7 @@ Example:
   wallaby devices
   wallaby run examples/digits.toml --set run.device=auto
 
-Set `run.device` for a local run, or `node.device` for a cluster node. `auto`, the edition's default, \
+Set `run.device` for a local run, or `node.device` for a cluster node. `auto`, the default of a run, \
 picks a GPU that computes the CPU's values and is faster for the study.")]
 pub(super) struct DevicesArgs {
     /// Print a JSON array of objects: device, name, ready, auto, problem

@@ -18,7 +18,7 @@ pub(super) struct SimulateArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// The first seed
-    #[arg(long, alias = "seed", value_name = "S", default_value_t = 0)]
+    #[arg(long, value_name = "S", default_value_t = 0)]
     first_seed: u64,
     /// No effect: every simulation is of a whole cluster
     #[arg(long = "cluster")]

@@ -37,7 +37,7 @@ pub(super) struct SubmitArgs {
     /// From 1 to 100: studies share the slots in proportion to their priorities [default: 10]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     priority: Option<u32>,
-    /// For operators: take its share even from studies without the edition, if their programs resume
+    /// For operators: take its share even from studies with run.preemptible = false, if their programs resume
     #[arg(long)]
     preempt: bool,
     /// Reuse the data of this cluster study instead of reading it again; the `data` sections must

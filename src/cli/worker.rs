@@ -58,7 +58,7 @@ pub(super) fn worker(args: &WorkerArgs) -> CommandResult {
         .collect();
     let checked = check_worker(&command, config);
     checked.map_err(|error| Error::CheckFailed(error.to_string()))?;
-    show("equal units give equal states, it learns, and it tells how far it is\n");
+    show("equal units give equal states, it learns, and it reports its progress\n");
     Ok(Code::Done)
 }
 

@@ -1,10 +1,8 @@
 //! Trials' learning curves, on their programs' own epochs or steps.
 
 use crate::format::data_frame::DataFrame;
-use crate::format::text::number;
 use std::collections::BTreeSet;
 use wallaby_core::curve::Position;
-use wallaby_core::spec::Ranking;
 use wallaby_core::study::Study;
 use wallaby_core::trial::Trial;
 use wallaby_core::unit::Metrics;
@@ -101,26 +99,4 @@ pub(crate) fn table(study: &Study) -> DataFrame {
     }
     let columns = own.into_iter().map(str::to_owned).chain(names.into_iter().cloned()).collect();
     DataFrame { columns, rows }
-}
-
-/// Says if a study has chosen another winner than its curves do, because it ranks by last values.
-pub(crate) fn other_winner(study: &Study) -> Option<String> {
-    let (spec, stated) = (&study.creation.spec, study.creation.stated.as_ref()?);
-    let is_meant = stated.contains("budget.epochs") || spec.ranking == Some(Ranking::Last);
-    let (winner, best) =
-        study.best().filter(|_| has_one_epoch(study) && !is_meant && spec.limits.is_empty())?;
-    let (metric, direction) = (&spec.objective.metric, spec.objective.direction);
-    let has_returned =
-        |trial: &Trial| trial.exit.as_ref().is_some_and(|exit| exit.returned.is_some());
-    let ranked = study.trials.iter().filter(|trial| trial.best.is_some() && !has_returned(trial));
-    let points = ranked.flat_map(|trial| trial.curve.points().iter().map(|(_, it)| (trial.id, it)));
-    let values = points.filter_map(|(trial, point)| Some((trial, *point.metrics.get(metric)?)));
-    let (trial, value) = values.min_by(|a, b| direction.compare(a.1, b.1))?;
-    (trial != winner && direction.better(value, best.value)).then(|| {
-        format!(
-            "warning: each trial's last value ranks it, but {trial} had reached {metric} {}; with `edition = 2027` \
-             or budget.epochs = \"any\", its best epoch ranks a trial",
-            number(value)
-        )
-    })
 }

@@ -56,13 +56,7 @@ impl Forecast {
         let hops = match self.visits {
             Some(Visits::Auto) => format!("{hops} per epoch on {nodes} nodes, one for each node"),
             Some(Visits::Count(_)) => format!("up to {hops} per epoch, one for each visit"),
-            None if self.hops <= 2 * nodes => {
-                format!("up to {hops} per epoch, one for each partition")
-            }
-            None => format!(
-                "up to {hops} per epoch, one for each partition; with `edition = 2027` or data.visits = \
-                 \"auto\", one for each node"
-            ),
+            None => format!("up to {hops} per epoch, one for each partition"),
         };
         format!(
             "{hops}\ncopying the {} of shards to all {nodes} nodes (data.replicas = {nodes}) is quicker than \

@@ -136,8 +136,8 @@ fn unused_parameters(inspection: &InspectedStudy) -> Option<String> {
         && used.iter().any(|it| template::is_save(it) && !is_parameter(it))
     {
         return Some(
-            "{checkpoint} never has a value, since a restarted program gets an empty folder; add \
-             `edition = 2027`, or set model.resumes = \"latest\""
+            "{checkpoint} never has a value, since a restarted program gets an empty folder; set \
+             model.resumes = \"latest\""
                 .to_owned(),
         );
     }

@@ -3,6 +3,7 @@
 use crate::study_file::StudyFile;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
+use wallaby_core::spec::EPOCHS;
 use wallaby_core::study::Study;
 
 /// Keys that do not affect results, and so may change at any time.
@@ -79,9 +80,18 @@ pub(crate) fn with_current_budget(study: &Study, file: &StudyFile) -> String {
 
 /// A change in words.
 pub(crate) fn describe((key, old, new): &Change) -> String {
-    let text =
-        |value: &Option<Json>| value.as_ref().map_or("not given".to_owned(), Json::to_string);
+    let text = |value: &Option<Json>| {
+        value.as_ref().map_or("not given".to_owned(), |value| value_text(key, value))
+    };
     format!("{key} was {}, now {}", text(old), text(new))
+}
+
+/// A value of the canonical document, as a study file would have it.
+pub(crate) fn value_text(key: &str, value: &Json) -> String {
+    match key == "budget.epochs" && *value == *EPOCHS.end() {
+        true => r#""any""#.to_owned(),
+        false => value.to_string(),
+    }
 }
 
 /// The `wallaby extend` flags for the new budget. `None` if anything else has changed.

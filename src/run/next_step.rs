@@ -60,7 +60,7 @@ pub(crate) fn advice(study: &Study, folder: Option<&RunFolder>, title: &str) -> 
         Advice::Widen { name, is_high, wider, .. } if !spec.workload().is_user_code() => {
             let overrides = [format!("search.space.{name}.{}={wider}", bound_key(*is_high))];
             let families = Registry::built_in().declared();
-            StudyFile::parse(&study.creation.document, "study.json", &overrides, &families).is_ok()
+            StudyFile::parse_stored(&study.creation.document, &overrides, &families).is_ok()
         }
         Advice::Converged { .. } => spec.budget.repeats.is_none() && study.caller.is_none(),
         _ => true,
@@ -86,7 +86,7 @@ pub(crate) fn advice(study: &Study, folder: Option<&RunFolder>, title: &str) -> 
                     let range = quoted(&format!("search.space.{name}.{key}={wider}"));
                     format!(
                         "`{command} {flag} {title} --accept-changes --set {range} --set budget.{budget}={size}` \
-                         goes on with a wider range"
+                         continues with a wider range"
                     )
                 }
                 None if is_python => {

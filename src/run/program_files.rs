@@ -204,8 +204,8 @@ pub(crate) fn kept_folders(folder: &RunFolder, study: &Study) -> Option<String> 
     let advice = match resumes || has_ended {
         true => "",
         false => {
-            "; such a trial starts again with an empty folder, but with `edition = 2027` or \
-                  model.resumes = \"latest\" it would find its folder as it left it"
+            "; such a trial starts again with an empty folder, but with \
+             model.resumes = \"latest\" it would find its folder as it left it"
         }
     };
     (!shown.is_empty())

@@ -3,19 +3,15 @@
 //! A fingerprint covers the effective settings, defaults included. Where fingerprints differ, two
 //! studies are still the same if the user set none of the keys that differ, then or now.
 
-use crate::run::changes::{Change, changes, with_current_budget};
+use crate::run::changes::{Change, changes, value_text, with_current_budget};
 use crate::run::code;
 use crate::run::launch::{PreparedStudy, prepare_quietly};
 use crate::run::recorded::metadata_of;
 use crate::system::stderr::report;
-use serde_json::Value as Json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use wallaby_core::record::{Creation, JournalEntry, Record};
-use wallaby_core::spec::{PolicyKind, SamplerKind, Spec};
+use wallaby_core::spec::{PolicyKind, SamplerKind};
 use wallaby_core::study::Study;
-
-/// The values that each key had by default in format 2, which did not record what the user set.
-const FORMAT_2_DEFAULTS: &str = include_str!("same_study/format_2_defaults.json");
 
 /// Replaces the study of `prepared` by the one that `entries` start with, if it is the same one.
 /// `current` is that study as it stands, whose budget may have been extended.
@@ -42,7 +38,8 @@ pub(crate) fn adopt(
     };
     for (key, then, now) in kept {
         if let Some(then) = then {
-            let now = now.map_or("unset".to_owned(), |now| now.to_string());
+            let now = now.map_or("unset".to_owned(), |now| value_text(&key, &now));
+            let then = value_text(&key, &then);
             report(&format!("this study keeps {key} = {then}; the default is now {now}"));
         }
     }
@@ -68,7 +65,7 @@ pub(crate) fn match_data(prepared: &mut PreparedStudy, stored: &Creation) -> boo
                 .ok()
                 .map(|facts| (facts.problem, facts.transform.without_reasons()))
         };
-        candidate.creation.manifest.data_identity() == stored.manifest.data_identity()
+        has_same_blobs(&candidate.creation, stored)
             && (candidate.file.data.is_absent() || fitted(&candidate.creation) == fitted(stored))
     };
     if matches(prepared) {
@@ -100,21 +97,41 @@ pub(crate) fn match_data(prepared: &mut PreparedStudy, stored: &Creation) -> boo
     true
 }
 
-pub(crate) fn is_changed_default(
-    (key, then, _): &Change,
-    stored: &Creation,
-    new: &Creation,
-) -> bool {
-    // A document leaves out the cohort that follows from the first rung, whose default has changed.
-    if key == "search.policy.cohort" && cohort(stored) == cohort(new) {
-        return true;
-    }
-    let was_default = match &stored.stated {
-        Some(stated) => !is_stated(key, stated),
-        None => was_default_in_format_2(key, then.as_ref(), &stored.spec),
+/// A study that was stored without the defaults for shards has the same ones in another order, and may hold
+/// out more of them.
+fn has_same_blobs(new: &Creation, stored: &Creation) -> bool {
+    let is_added_default = |(key, then, _): &Change| {
+        then.is_none() && matches!(key.as_str(), "data.visits" | "data.validation_max")
     };
-    let is_default = new.stated.as_ref().is_some_and(|stated| !is_stated(key, stated));
-    key != "study.name" && was_default && is_default
+    let [mut ours, mut theirs] = [new, stored].map(|creation| creation.manifest.data_identity());
+    if changes(&stored.document, &new.document).iter().any(is_added_default) {
+        ours.sort_by_key(|blob| blob.digest);
+        theirs.sort_by_key(|blob| blob.digest);
+    }
+    ours == theirs
+}
+
+/// Whether a key differs only because its default has changed.
+pub(crate) fn is_changed_default((key, ..): &Change, stored: &Creation, new: &Creation) -> bool {
+    let is_default =
+        |creation: &Creation| creation.stated.as_ref().is_some_and(|keys| !is_stated(key, keys));
+    match key.as_str() {
+        "study.name" => false,
+        // A document leaves out the cohort that follows from the first rung, whose default has changed.
+        "search.policy.cohort" if cohort(stored) == cohort(new) => true,
+        // A stored study may list `sampler = "auto"` as stated, and the choice depends on the policy.
+        "search.sampler" if new.spec.reinvests() && has_default_unpruned_sampler(stored) => {
+            is_default(new)
+        }
+        _ => is_default(stored) && is_default(new),
+    }
+}
+
+fn has_default_unpruned_sampler(creation: &Creation) -> bool {
+    let search = &creation.spec.search;
+    let trials = creation.spec.budget.search_trials().unwrap_or(u32::MAX);
+    search.policy == PolicyKind::None
+        && search.sampler == SamplerKind::fit_for(&search.space, PolicyKind::None, trials)
 }
 
 fn cohort(creation: &Creation) -> Option<u32> {
@@ -133,47 +150,6 @@ fn is_stated(key: &str, stated: &BTreeSet<String>) -> bool {
         ["search", "policy", setting] if setting != "name" => stated.contains(key),
         [section, name, _] => stated.contains(&format!("{section}.{name}")),
         _ => stated.contains(key),
-    }
-}
-
-fn was_default_in_format_2(key: &str, value: Option<&Json>, spec: &Spec) -> bool {
-    let defaults: BTreeMap<&str, BTreeMap<&str, Json>> =
-        serde_json::from_str(FORMAT_2_DEFAULTS).expect("the table is valid JSON");
-    let tables = spec.models.families().chain(["all"]).filter_map(|name| defaults.get(name));
-    let mut defaults = tables.filter_map(|table| table.get(key));
-    match (key, value) {
-        ("search.sampler", _) => spec.search.sampler == sampler_in_format_2(spec),
-        (_, Some(value)) => {
-            defaults.any(|default| default == unconditional(value).as_ref().unwrap_or(value))
-        }
-        // A parameter that was searched had no fixed value; its `search.space` key decides.
-        (_, None) => key.starts_with("model.") || defaults.next().is_none(),
-    }
-}
-
-/// A domain without the condition that a study of several families adds to it.
-fn unconditional(domain: &Json) -> Option<Json> {
-    let mut fields = domain.as_object()?.clone();
-    fields.remove("when")?.as_object().filter(|when| when.keys().eq(["family"]))?;
-    Some(fields.remove("values").unwrap_or(Json::Object(fields)))
-}
-
-/// What `sampler = "auto"` chose in format 2. Frozen, unlike [`SamplerKind::fit_for`].
-fn sampler_in_format_2(spec: &Spec) -> SamplerKind {
-    let space = &spec.search.space;
-    let trials = spec.budget.trials.unwrap_or(u32::MAX);
-    let sizes = space
-        .domains
-        .values()
-        .map(|domain| domain.values_len().filter(|n| Some(*n) == domain.grid_len()));
-    let points = sizes.map(|size| size.unwrap_or(u64::MAX)).fold(1, u64::saturating_mul);
-    let is_small = trials <= 200 && space.len() <= 20 && space.conditions.is_empty();
-    match spec.search.policy {
-        _ if space.is_empty() => SamplerKind::Random,
-        PolicyKind::Population { .. } => SamplerKind::Sobol,
-        _ if points <= u64::from(trials) => SamplerKind::Grid,
-        PolicyKind::None | PolicyKind::Median { .. } if is_small => SamplerKind::Gp,
-        _ => SamplerKind::Tpe,
     }
 }
 

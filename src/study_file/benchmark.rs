@@ -1,12 +1,9 @@
 //! A study file's search and budget, applied to a table of learning curves.
 
-use super::edition::is_process_per_trial;
-use super::overrides::{self, replace, table_at, table_at_mut};
-use super::section::SECTIONS;
-use super::sink::DiagnosticSink;
+use super::defaults::is_process_per_trial;
+use super::overrides::{replace, table_at, table_at_mut};
 use super::tree::NodeValue;
-use super::{Diagnostics, StudyFile, read_tree};
-use wallaby_core::compat::Rules;
+use super::{Diagnostics, StudyFile, read_with_overrides};
 use wallaby_core::program::RESUMES;
 use wallaby_core::replay::Curves;
 use wallaby_core::spec::Spec;
@@ -15,7 +12,7 @@ use wallaby_train::Registry;
 
 impl StudyFile {
     /// The study that `text` would be, if its code trained the configurations of `curves`. The file gives
-    /// the edition, the search without its space, the budget, and whether a trial is a process. With
+    /// the search without its space, the budget, and whether a trial is a process. With
     /// `restarts`, it is one that cannot resume.
     ///
     /// # Errors
@@ -26,21 +23,15 @@ impl StudyFile {
         curves: &Curves,
         restarts: bool,
     ) -> Result<Spec, Diagnostics> {
-        let mut report = DiagnosticSink::new(name, SECTIONS);
-        let Some(mut root) = read_tree(text, name, &mut report) else {
-            return Err(report.into_diagnostics());
-        };
-        overrides::apply(&mut root, overrides, &mut report);
+        let (mut root, report) = read_with_overrides(text, name, overrides)?;
         let is_process = restarts || is_process_per_trial(&root);
         let node =
             |section, key| table_at(&root, &[section])?.get(key).map(|it| it.content.clone());
         let is_open = match node("budget", "epochs") {
-            None => {
-                is_process && root.contains_key("edition") && node("budget", "progress").is_none()
-            }
+            None => is_process && node("budget", "progress").is_none(),
             Some(epochs) => matches!(epochs, NodeValue::Text(_)),
         };
-        root.retain(|key, _| ["edition", "search", "budget", "model"].contains(&key.as_str()));
+        root.retain(|key, _| ["search", "budget", "model"].contains(&key.as_str()));
         for (section, kept) in
             [("model", &[RESUMES][..]), ("search", SEARCH_KEYS), ("budget", BUDGET_KEYS)]
         {
@@ -61,11 +52,11 @@ impl StudyFile {
         for index in 0..curves.settings_len() {
             replace(&mut root, &format!("search.space.x{index}"), "{ low = 0.0, high = 1.0 }");
         }
-        let mut spec = Self::from_tree(root, name, &Registry::built_in().declared(), report)?
+        let mut spec = Self::from_user_tree(root, name, &Registry::built_in().declared(), report)?
             .spec(&Problem::new(Vec::new(), Task::Own))?;
         if !is_process && !is_open {
             (spec.program, spec.models) = Default::default();
-            Rules::for_new(&spec).store(&mut spec);
+            spec.derive_settings();
         }
         Ok(spec)
     }

@@ -41,7 +41,7 @@ pub(super) fn check(
         trials,
         trainings,
         repeats: section.get("repeats").and_then(|field| repeats(&field, limits, report)),
-        // How often a program reports is unknown.
+        // A program gets here only if its stored study lacks the key.
         epochs: epochs.unwrap_or(if is_program { 1 } else { DEFAULT_EPOCHS }),
         wall_clock_seconds: wall_clock.and_then(|field| duration(&field, report)),
         compute_seconds: compute.and_then(|field| duration(&field, report)),

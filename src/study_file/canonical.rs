@@ -269,10 +269,11 @@ impl<'a> StudyDocument<'a> {
                 order: enum_name(ORDERS, &file.run.order),
                 numerics: file.run.mixed_numerics.then_some("mixed"),
                 speculative: (!file.run.speculative).then_some(false),
-                preemptible: file.run.preemptible.map(|it| match it {
-                    spec::Preemptible::Observed => "auto".into(),
-                    spec::Preemptible::Stated => true.into(),
-                }),
+                preemptible: match file.run.preemptible {
+                    Some(spec::Preemptible::Observed) => Some("auto".into()),
+                    Some(spec::Preemptible::Stated) => Some(true.into()),
+                    None => file.workload().keeps_slots().then_some(false.into()),
+                },
                 memory: file.run.memory,
                 tensorboard: file.run.tensorboard,
                 webhook: file.run.webhook.clone(),

@@ -121,7 +121,7 @@ pub(super) fn has_files(root: &Table) -> bool {
     format.is_some_and(|it| matches!(&it.content, NodeValue::Text(text) if text == "files"))
 }
 
-/// A command starts again for each visit, and no released study has one, so it needs no edition.
+/// A command starts again for each visit, so it has visits even if its stored study lacks the key.
 pub(super) fn visits(
     section: &Section<'_>,
     kind: Option<ProgramKind>,

@@ -96,6 +96,9 @@ impl DataSection {
     /// release that changes one of these values must write the new one into the document.
     pub(crate) fn pin_defaults(&mut self, stored: &Manifest) {
         self.is_cached = stored.is_cached();
+        if stored.shards.as_ref().is_some_and(|shards| shards.visits.is_none()) {
+            self.visits = None;
+        }
         let spec = &mut self.spec;
         let is_default = |key| !self.explicit.contains_key(key);
         // The cap on validation adds partitions.

@@ -15,7 +15,7 @@ pub(super) fn is_dynamic(root: &Table) -> bool {
     space.is_some_and(|node| node.content == NodeValue::Text(DYNAMIC.to_owned()))
 }
 
-/// Optuna's defaults: minimise what is returned, allow any number of reports, prune by the median.
+/// Optuna's defaults: minimise what is returned, and prune a given number of trials by the median.
 pub(super) fn set_defaults(root: &mut Table) {
     let objectives = objective_section::count(root);
     if table_at(root, &["objective"]).is_none_or(|it| !it.contains_key("metric")) {
@@ -26,7 +26,6 @@ pub(super) fn set_defaults(root: &mut Table) {
         set_default(root, "objective.metric", &format!("{names:?}"));
         set_default(root, "objective.direction", r#""minimize""#);
     }
-    set_default(root, "budget.epochs", &EPOCHS.end().to_string());
     let has_trainings = table_at(root, &["budget"]).is_some_and(|it| it.contains_key("trainings"));
     if objectives == 1 && !has_trainings {
         set_default(root, "search.policy", r#""median""#);

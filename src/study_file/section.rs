@@ -115,12 +115,12 @@ pub const SECTIONS: Sections = &[
             (
                 "visits",
                 "With `files`: `auto` groups the shards by node, so that a trial hops once for each node; a \
-                 number sets the visits in an epoch. Default: `auto` with the edition or a command",
+                 number sets the visits in an epoch. Default: `auto`, unless `partitions` is set",
             ),
             (
                 "validation_max",
                 "With `files`: the most bytes that a fraction holds out for validation, in whole shards and at \
-                 least one; default with the edition, unless `validation` is set: `1GB`",
+                 least one; default: `1GB`, unless `validation` or `partitions` is set",
             ),
             (
                 "companions",
@@ -234,7 +234,7 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "trainings",
-                "The total training, as a number of full-length trials. A pruned trial uses only a part of one, so more trials run; default: 20 under the edition, if `trials` is not set",
+                "The total training, as a number of full-length trials. A pruned trial uses only a part of one, so more trials run; default: 20, unless `trials` or another policy than `auto` is set",
             ),
             (
                 "repeats",
@@ -247,7 +247,7 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "epochs",
-                "Epochs per trial, unless it is stopped early; default: 10. A command or function without `[data]` may have `\"any\"`, which leaves the length to the code. That is its default under the edition, and 1 without it",
+                "Epochs per trial, unless it is stopped early; default: 10. For a command or function without `[data]`, the default is `\"any\"`, which leaves the length to the code",
             ),
             (
                 "progress",
@@ -307,7 +307,7 @@ pub const SECTIONS: Sections = &[
             (
                 "device",
                 "The training device: the CPU, GPUs through WebGPU or CUDA, or `auto` for the \
-                 best available, which is the edition's default; on a cluster, built-in models use only nodes with the device that you name",
+                 best available, which is the default; on a cluster, built-in models use only nodes with the device that you name",
             ),
             ("order", "The order in which a trial visits the partitions"),
             (
@@ -318,7 +318,7 @@ pub const SECTIONS: Sections = &[
             (
                 "preemptible",
                 "Whether a command or function gives up a cluster's slots above its share: `true` if it \
-                 resumes, or \"auto\" to observe that; default: false, unless the edition sets it",
+                 resumes, or \"auto\" to observe that; default: `true` if you set `model.resumes`, else \"auto\"",
             ),
             (
                 "speculative",
@@ -442,8 +442,6 @@ pub(crate) fn report_unknown_key(
         name.split_once('.')
             .is_none_or(|(section, _)| report.sections.iter().any(|(name, _)| *name == section))
     };
-    let is_top_level = !field.key.contains('.') && report.sections == SECTIONS;
-    let known = &[known, if is_top_level { &["edition"] } else { &[] }].concat();
     let synonym = synonyms::lookup(key, known.iter().copied()).filter(is_in_file);
     let near = synonym.or_else(|| nearest(key, known.iter().copied())).map(str::to_owned);
     let hint = near.or_else(|| qualified_key(key, report.sections)).map(|key| format!("`{key}`"));

@@ -16,7 +16,6 @@ from workload import BUCKET
 HERE = pathlib.Path(__file__).resolve().parent
 
 STUDY = """
-edition = 2027
 study.name = "sleep"
 data = {{ format = "files", path = "s3://{bucket}/train-*", validation = "s3://{bucket}/validation" }}
 objective = {{ metric = "seen", direction = "maximize" }}

@@ -78,15 +78,15 @@ pub(super) struct SearchArgs {
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     seeds: u32,
     /// Concurrent trials: how many are sampled before the first has a result
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    under_way: u32,
+    #[arg(long = "under-way", value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    concurrency: u32,
     /// Let proposals see the results that they see in a study without search.lag
-    #[arg(long, conflicts_with = "under_way")]
+    #[arg(long, conflicts_with = "concurrency")]
     default_lag: bool,
     /// A policy to measure, on learning curves only; may be repeated [default: all]
     #[arg(long, value_name = "NAME", value_parser = one_of(&POLICIES), requires = "tables")]
     policy: Vec<NamedChoice<PolicyKind>>,
-    /// On learning curves: measure the edition, search and budget of this study file, with each table's space and
+    /// On learning curves: measure the search and budget of this study file, with each table's space and
     /// epochs. An epoch of average duration takes a second
     #[arg(long, value_name = "FILE", requires = "tables", conflicts_with_all = ["sampler", "policy", "epochs", "lag", "default_lag"])]
     study: Option<PathBuf>,
@@ -191,14 +191,13 @@ impl SearchArgs {
         ));
         for problem in problems {
             for (name, sampler) in self.samplers(&["random", "tpe", "gp"]) {
-                let under_way = (!self.default_lag).then_some(self.under_way as usize);
+                let concurrency = (!self.default_lag).then_some(self.concurrency as usize);
                 let (regret, millis) =
-                    SamplerBenchmark { sampler, trials, concurrency: under_way, seeds }
-                        .run(problem);
+                    SamplerBenchmark { sampler, trials, concurrency, seeds }.run(problem);
                 let line = format!("{:28}  {name:7}  {regret}  {millis:9.3} ms", problem.name);
                 let object = json!({
                     "problem": problem.name, "sampler": name, "trials": trials, "seeds": seeds,
-                    "under_way": under_way, "regret": as_json(&regret), "suggestion_ms": millis,
+                    "under_way": concurrency, "regret": as_json(&regret), "suggestion_ms": millis,
                 });
                 report.add(&line, object);
             }

@@ -45,7 +45,7 @@ pub(super) async fn run(args: &DevArgs) -> CommandResult {
     let mut children = Children::new();
     let timeout = Duration::from_secs(args.timeout);
     let startup = tokio::select! {
-        begun = start_cluster(&folder, &nodes, &mut children, timeout) => begun.map(Some),
+        started = start_cluster(&folder, &nodes, &mut children, timeout) => started.map(Some),
         () = signals.next() => Ok(None),
     };
     let members = match startup {

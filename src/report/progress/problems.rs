@@ -70,7 +70,6 @@ pub(crate) fn problem_lines(study: &Study, title: &str, host: Option<&PythonHost
     }
     lines.extend(ambiguous_ranking(study));
     lines.extend(unequal_progress(study));
-    lines.extend(crate::report::curve::other_winner(study));
     lines.extend(released_files(study));
     lines.extend(crate::run::results::files_note(study).map(|note| format!("note: {note}")));
     lines.extend(exhausted_space(study));

@@ -70,7 +70,7 @@ fn unset_keys_have_their_defaults() {
     assert_eq!(study.search.sampler, SamplerKind::Random, "there is nothing to learn");
     assert_eq!((study.search.policy, study.search.concurrency), (PolicyKind::None, None));
     assert_eq!((study.budget.trials, study.budget.wall_clock_seconds), (Some(4), None));
-    assert_eq!((study.run.slots, study.run.device), (None, Some(DeviceKind::Cpu)));
+    assert_eq!((study.run.slots, study.run.device), (None, None));
     assert_eq!(study.run.order, PartitionOrder::Rotation);
 }
 

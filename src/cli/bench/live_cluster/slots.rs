@@ -108,7 +108,7 @@ pub(super) async fn utilisation(local: &LocalCluster, study: &str) -> Result<Vec
 struct Span {
     assigned: u64,
     /// The estimated start: the time of its record minus its reported duration.
-    began: u64,
+    started: u64,
     recorded: u64,
 }
 
@@ -117,7 +117,7 @@ impl Span {
         let assigned = commit.started.0;
         let recorded = at.0;
         let started = recorded.saturating_sub(commit.output.millis).max(assigned);
-        Self { assigned, began: started, recorded }
+        Self { assigned, started, recorded }
     }
 }
 
@@ -137,8 +137,8 @@ fn covers_window(spans: &[Span]) -> bool {
 fn idle_and_waiting_fractions(spans: &[Span], slots: u32) -> (f64, f64) {
     let Some((start, end)) = window(spans) else { return (1.0, 0.0) };
     let within = |from: u64, to: u64| to.min(end).saturating_sub(from.max(start));
-    let ran: u64 = spans.iter().map(|span| within(span.began, span.recorded)).sum();
-    let waited: u64 = spans.iter().map(|span| within(span.assigned, span.began)).sum();
+    let ran: u64 = spans.iter().map(|span| within(span.started, span.recorded)).sum();
+    let waited: u64 = spans.iter().map(|span| within(span.assigned, span.started)).sum();
     let total = (u64::from(slots) * (end - start)) as f64;
     (1.0 - ran as f64 / total, waited as f64 / total)
 }
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn utilisation_counts_only_run_time_inside_the_window() {
-        let span = |assigned, started, recorded| Span { assigned, began: started, recorded };
+        let span = |assigned, started, recorded| Span { assigned, started, recorded };
         // The window is 1,000 to 61,000.
         let spans = [
             span(0, 100, 1000),

@@ -94,10 +94,10 @@ mod tests {
         let curves = Curves::new(vec![(vec![0.0, 1.0], vec![1.0; 30])]);
         let spec =
             |text: &str| StudyFile::spec_for_curves((text, "s.toml"), &[], &curves, false).unwrap();
-        let default = spec("edition = 2027");
+        let default = spec("");
         assert!(default.reinvests() && !default.workload().keeps_slots());
         assert_eq!((default.search.space.len(), default.epochs()), (2, Some(30)));
-        let script = spec("edition = 2027\nmodel.command = 'a {b}'\nsearch.space.b = [1, 2]");
+        let script = spec("model.command = 'a {b}'\nsearch.space.b = [1, 2]");
         assert!(script.reinvests() && script.workload().keeps_slots() && script.epochs().is_none());
         let plain = spec("[budget]\ntrials = 7\n[data]\npath = 'a.csv'");
         assert_eq!((plain.search.policy, plain.trials_max()), (PolicyKind::None, 7));
