@@ -29,7 +29,7 @@ class Hops:
             "shards": [str(shard)],
             "next": str(target),
         }
-        order |= {"state": self.state, "loaded": self.loaded, "stays": self.stays, "complete_state": True}
+        order |= {"state": self.state, "loaded": self.loaded, "stays": self.stays}
         response = self.worker.run({**order, **self.order, **more})
         determinism._warnings.update(it for it in response.get("warnings", ()) if "grossly" not in it)
         self.loaded = response.get("loaded", False)

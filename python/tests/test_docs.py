@@ -70,7 +70,7 @@ class Docs(unittest.TestCase):
                 members = [getattr(item, member) for member in expected]
             for function in filter(inspect.isfunction, members):
                 expected += inspect.signature(function).parameters
-            missing += [f"{name}: {word}" for word in set(expected) - words[name] - {"self"}]
+            missing += [f"{name}: {word}" for word in set(expected) - words[name] - {"self", "edition"}]
         self.assertEqual(missing, [])
 
     def test_the_crates_the_chart_and_the_changelog_have_one_version(self):

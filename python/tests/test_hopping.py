@@ -37,12 +37,14 @@ class Model:
 
 STUDY = """
 study.name = "s"
-data = {{ format = "files", path = "{folder}/train-*.bin", validation = "{folder}/val.bin" }}
+data = {{ format = "files", path = "{folder}/train-*.bin", validation = "{folder}/val.bin", {grouping} }}
 model = {{ class = "model.py:Model", seconds = 0.0, frozen = 0, changing = 0 }}
 search.space.x = [1, 2, 3]
 budget.epochs = 2
 """
 
+# Unlike the default visits, which depend on the nodes, these give a local run the same order of shards.
+BY_NAME = "partitions = 6"
 SHARD_BYTES = 200_000
 
 
@@ -54,7 +56,7 @@ class ShardedProject(Project):
     def setUp(self):
         super().setUp()
         self.write("model.py", MODEL)
-        self.write("study.toml", STUDY.format(folder=f"{self.root}/disks/*"))
+        self.write("study.toml", STUDY.format(folder=f"{self.root}/disks/*", grouping=BY_NAME))
 
     def local_states(self, *more):
         self.wallaby("run", "study.toml", "--run", self.root / "local", *more)
@@ -107,6 +109,7 @@ class Hopping(ShardedProject):
         self.start_with_shards(4, "--user", os.geteuid())
         frozen, changing, hops = 40_000_000, 20_000_000, 4 * 2 - 1
         sizes = [f"--set=model.frozen={frozen}", f"--set=model.changing={changing}", "--set=search.space.x=[1]"]
+        sizes.append("--set=data.partitions=8")
         self.wallaby("submit", "study.toml", *sizes)
         status = self.end_of("s")
         self.assertLess(status["bytes_hopped"] + status["bytes_copied"], 3 * frozen + 1.5 * changing * hops)
@@ -157,7 +160,10 @@ class ShardsInS3(ShardedProject):
         self.s3.create_bucket(Bucket="sets")
         for name in self.NAMES:
             self.put(name, content(name))
-        self.write("study.toml", STUDY.format(folder="s3://sets/a b"))
+        self.group_shards(BY_NAME)
+
+    def group_shards(self, grouping: str) -> None:
+        self.write("study.toml", STUDY.format(folder="s3://sets/a b", grouping=grouping))
 
     def put(self, name: str, body: bytes) -> None:
         self.s3.put_object(Bucket="sets", Key=f"a b/{name}", Body=body)
@@ -193,6 +199,7 @@ class ShardsInS3(ShardedProject):
 
     @with_s3
     def test_each_s3_object_is_fetched_once_by_a_node(self):
+        self.group_shards("visits = 3")
         self.start_nodes()
         for name in ("s", "again"):
             self.assertLess(self.json("submit", "study.toml", "--name", name)["bytes"], 50_000)
@@ -207,29 +214,32 @@ class ShardsInS3(ShardedProject):
 
     @with_s3
     def test_the_other_nodes_download_the_share_of_one_that_never_returns(self) -> None:
+        self.group_shards("visits = 3")
         self.start_nodes()
-        self.run_and_kill_n2("--set=data.visits=3")
+        self.run_and_kill_n2()
         self.wallaby("wait", "s", "--timeout", 200)
         self.assertEqual(len(self.training_downloads()), 8)
-        self.assertEqual(self.states("s"), self.local_states("--set=budget.epochs=3", "--set=data.visits=3"))
+        self.assert_hashes_of_a_local_run()
 
     @with_s3
     def test_a_small_cache_evicts_and_downloads_again(self) -> None:
-        expected = self.local_states("--set=data.visits=1", "--slots=1")
+        self.group_shards("visits = 1")
+        expected = self.local_states("--slots=1")
         self.assertEqual(self.downloads(), self.NAMES)
         self.limit_disk(4 * SHARD_BYTES)
-        self.wallaby("run", "study.toml", "--run", "small", "--set=data.visits=1", "--slots=1")
+        self.wallaby("run", "study.toml", "--run", "small", "--slots=1")
         self.assertEqual(self.states("small"), expected)
         self.assertGreater(len(self.training_downloads()), 2 * 6)
 
     @with_s3
     def test_a_full_cache_makes_room_before_a_checkpoint_is_written(self) -> None:
+        self.group_shards('visits = "auto"')
         for number in range(6, 120):
             self.put(f"train-{number}.bin", content(f"train-{number}.bin") * 5)
         for name in ("n0", "n1", "n2"):
             self.limit_disk(36_000_000, name)
         self.start_nodes()
-        self.wallaby("submit", "study.toml", "--set=data.visits=auto", "--set=model.changing=2000000")
+        self.wallaby("submit", "study.toml", "--set=model.changing=2000000")
         self.wallaby("wait", "s", "--timeout", 400)
         self.assertGreater(len(self.training_downloads()), 120)
         self.assertEqual([it.name for it in self.root.glob("n?.log") if "no space" in it.read_text()], [])
@@ -237,8 +247,9 @@ class ShardsInS3(ShardedProject):
 
     @with_s3
     def test_a_cache_that_cannot_hold_a_shard_is_refused_before_the_first_byte(self) -> None:
+        self.group_shards('visits = "auto"')
         self.limit_disk(SHARD_BYTES // 2)
-        refusal = " ".join(self.refusal("run", "study.toml", "--set=data.visits=auto").split())
+        refusal = " ".join(self.refusal("run", "study.toml").split())
         self.assertRegex(refusal, r"training needs 200\S* kB of disk at once.* has room for 9\d\S* kB")
         self.assertEqual(self.downloads(), [])
 

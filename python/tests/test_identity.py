@@ -124,22 +124,13 @@ class Identity(unittest.TestCase):
         (self.folder / "library.py").symlink_to(package)
         script = (
             "import wallaby\nfrom wallaby._study.plan import Plan\n{}\n"
-            "s = wallaby.run('python3 train.py {{x}}', space={{'x': [1, 2]}}, metric='val_mse', name='{}')\n"
+            "s = wallaby.run('python3 train.py {{x}}', space={{'x': [1, 2]}}, metric='val_mse')\n"
             "print(s.path)"
         )
         train = "import library\nprint('val_mse:', library.K)"
         tracks_package = "Plan._sources_of_command = lambda plan: ['library.py', 'train.py']\n"
-        has_old_title = "Plan.title = lambda it, attempt=0: it.legacy_titles(it.document.get('budget', {}))[1]"
-
-        first = self.output(script.format(tracks_package, "a"), train=train)
-        self.assertEqual(self.output(script.format("", "a")), first)
-
-        first = self.output(script.format(tracks_package + has_old_title, "b"))
-        run = self.folder / first.strip()
-        (run.with_suffix(".study") / ".manifest.json").unlink()
-        self.assertEqual(os.listdir(run / "code"), ["train.py"])
-        (run / "code" / "library.py").write_text("K = 1\n")
-        self.assertEqual(self.output(script.format("", "b")), first)
+        first = self.output(script.format(tracks_package), train=train)
+        self.assertEqual(self.output(script.format("")), first)
 
     def test_own_code_that_looks_installed_is_compared(self):
         self.folder /= "my-packages"

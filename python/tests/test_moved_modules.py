@@ -7,24 +7,23 @@ import wallaby
 from wallaby._identity import closure_of
 from wallaby._moved import _MOVED
 
-# `hashes()` with the package of 0.4.
-RELEASED = ["98c0f1aac1fd3a9e", "6a74c1c2916bf1ff"]
+# `digest()` with the package of 0.4.
+RELEASED = "98c0f1aac1fd3a9e"
 
 
-def hashes():
+def digest():
     # By the old paths, so that 0.4 can run it too.
     from wallaby.identity import identity
     from wallaby.launch import Cluster
-    from wallaby.legacy_identity import Walk
     from wallaby.start import Start
     from wallaby.worker import StateLost
 
     values = [wallaby.report, wallaby.run, wallaby.KerasModel, wallaby.Shards, Cluster, Start, StateLost("a")]
-    return [identity(values)[:16], Walk(values[2:]).hash.hexdigest()[:16]]
+    return identity(values)[:16]
 
 
 def test_code_that_refers_to_the_package_keeps_its_hash():
-    assert hashes() == RELEASED
+    assert digest() == RELEASED
 
 
 def test_an_earlier_name_imports_the_same_module():

@@ -79,7 +79,11 @@ def objective(trial):
             raise wallaby.TrialPruned()
     return cost
 """
-DYNAMIC = '[model]\nfunction = "train.py:objective"\n[search]\nspace = "dynamic"\nsampler = "random"\n'
+DYNAMIC = """
+model.function = "train.py:objective"
+search = { space = "dynamic", sampler = "random" }
+budget.trials = 20
+"""
 
 
 class Page(unittest.TestCase):

@@ -80,7 +80,7 @@ class Script(Project):
         model = "\n".join(f"{name} = {value!r}" for name, value in {**usual, **settings}.items())
         self.write("train.py", TRAIN)
         rest = f'[objective]\nmetric = "loss"\n[budget]\ntrials = 1\n{budget}'
-        head = f"[model]\nresumes = {resumes}" if resumes else "edition = 2027\n[model]"
+        head = f"[model]\nresumes = {resumes}" if resumes else "[model]"
         self.write("study.toml", f'{head}\ncommand = "{python} train.py"\n{model}\n{rest}')
 
     def said(self, *arguments):
@@ -182,7 +182,7 @@ class Latest(Script):
         self.check([0, 30, 20])
 
     def test_so_is_the_last_one(self):
-        self.study(halt="saved 40", budget="")
+        self.study(halt="saved 40", budget="epochs = 1")
         self.interrupt(signal.SIGKILL)
         self.check([0, 40, 30], [40])
 
@@ -227,7 +227,7 @@ class Latest(Script):
         self.nodes[busy].terminate()
         self.check_cluster([0, 27])
 
-    def test_a_node_hands_a_first_save_over_under_the_edition(self):
+    def test_a_node_hands_a_first_save_over_by_default(self):
         busy = self.submit_until_halt(resumes=None, halt="step 27", saves=99)
         self.nodes[busy].terminate()
         self.check_cluster([0, 27])
@@ -256,7 +256,7 @@ class Reported(Script):
         self.check([0, 20])
 
     def test_a_report_stores_the_folder_without_epochs(self):
-        self.study("true", "", halt="step 32")
+        self.study("true", "epochs = 1", halt="step 32")
         self.interrupt(signal.SIGKILL)
         self.check([0, 30], [40])
         self.assertEqual(self.starts(1), [0, 3])

@@ -93,7 +93,7 @@ class Ranks(UserProject):
     def test_ranks_that_time_out_at_a_rung_start_again(self) -> None:
         self.write("train.py", IMPATIENT)
         command, search = f"{TORCHRUN} train.py {{x}}", {"policy": "halving"}
-        said = self.study({"command": command}, budget={"epochs": 3}, search=search)
+        said = self.study({"command": command, "resumes": False}, budget={"epochs": 3}, search=search)
         self.assertEqual((self.column("objective"), self.column("epochs")), ([1, 2], [3, 1]), said)
 
     def test_torchrun_waits_for_the_whole_grace_period(self) -> None:

@@ -14,18 +14,6 @@ def script(k: int = 1, head: str = "", use: str = "0", high: float = 1.0, **argu
     return f"{head}\nK = {k}\ndef f(config):\n    {use}\n    return K\nshow(wallaby.run(f, **{arguments}))\n"
 
 
-# Stores the study as release 0.4 did: under its title, with a placeholder and without a manifest.
-AS_RELEASE_0_4 = """
-from wallaby._study.plan import Plan
-from wallaby._code.stored_code import PLACEHOLDER_HEADER, StoredCode
-for owner, name, value in [
-    (Plan, "title", lambda plan, attempt=0: plan.legacy_titles(plan.document["budget"])[1]),
-    (Plan, "places_in", lambda plan, folder: {"function": "study_code.py:f"}),
-    (StoredCode, "files", lambda code, entry: {"study_code.py": (PLACEHOLDER_HEADER + "\\nf = 0\\n").encode()}),
-]:
-    setattr(owner, name, value)
-"""
-
 LOOP = """
 with wallaby.Loop({{"x": dict(low=0.0, high={high})}}, "loss", trials={trials}, accept_changes={accept}) as loop:
     for trial in loop:
@@ -157,24 +145,6 @@ class RepeatedCall(Scripts):
         second = self.run_script(call)
         self.assertEqual((second.path, second.best), (first.path, 1))
         self.assertIn(f"modified since {first.path} last ran, and not tracked: model.json;", second.stderr)
-
-    def test_a_study_of_release_0_4_is_continued_and_later_changes_are_noticed(self) -> None:
-        def call(size: int, old: str = "", **arguments: object) -> str:
-            head = f"import collections\nrows = collections.deque([{size}])\n{old}"
-            return script(head=head, use="rows, open('data.txt').close()", **arguments)
-
-        self.write("data.txt", "a")
-        first = self.run_script(call(1, AS_RELEASE_0_4, settings={"budget.wall_clock": "1h"}))
-        (self.project / f"{first.path}.study/.manifest.json").unlink()
-        before = self.study_files(first.path)["study_code.py"]
-        second = self.run_script(call(1, trials=2, settings={"budget.wall_clock": "2h"}))
-        self.assertEqual((second.path, second.trials), (first.path, 2))
-        self.assertRegex(second.stderr, "not compared with .*global rows")
-        self.assertEqual(self.study_files(first.path)["study_code.py"], before)
-        third = self.run_script(call(1, trials=3), forks=False)
-        self.assertEqual(third.path, first.path)
-        self.assertEqual([row["end"] for row in self.json("trials", first.path)], ["completed"] * 3)
-        self.assertIn(f"differs from {first.path} in global rows", self.run_script(call(2)).stderr)
 
 
 class Revisions(Scripts):

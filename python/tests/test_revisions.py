@@ -24,6 +24,8 @@ STUDY = """
     metric = "loss"
 """
 
+WITHOUT_RESUMING = STUDY.replace("[model]", "[model]\nresumes = false")
+
 BUGGY = """
     import sys
 
@@ -74,7 +76,7 @@ class Edits(Project):
 
     def start_waiting(self):
         self.write("train.py", WAITING)
-        self.write("study.toml", STUDY + "\n[budget]\nepochs = 3\n[run]\nslots = 1\n")
+        self.write("study.toml", WITHOUT_RESUMING + "\n[budget]\nepochs = 3\n[run]\nslots = 1\n")
         command = [program(), "run", "study.toml", "--run", "run", "--plain"]
         options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
         run = subprocess.Popen(command, cwd=self.project, env=self.environment, **options)
@@ -207,6 +209,7 @@ class Local(Edits):
         self.write(
             "train.py", "import sys\nfor e in range(1, 9): print('epoch', e, 'loss:', int(sys.argv[1]) / e)"
         )
+        self.write("study.toml", WITHOUT_RESUMING)
         self.said("run", "study.toml", "--run", "run", "--set", "budget.epochs=2", "--set", "budget.trials=2")
         before = self.rows()
         self.write("train.py", "raise ValueError")
@@ -258,7 +261,7 @@ class Local(Edits):
         self.write("rows.csv", "a,b,label\n" + "".join(f"{n % 7},{n % 5},{'xy'[n % 7 > 3]}\n" for n in range(80)))
         study = '[data]\npath = "rows.csv"\ntarget = "label"\n[budget]\nepochs = 2\n[model]\nhidden = [4]\n'
         self.write("study.toml", study + "[search.space]\nlearning_rate = [0.01, 0.02]\n")
-        self.said("run", "study.toml", "--run", "run")
+        self.said("run", "study.toml", "--run", "run", "--set", "budget.trials=2")
         self.write("study.toml", study + "[search.space]\nlearning_rate = { low = 0.01, high = 0.5 }\n")
         self.said("run", "study.toml", "--run", "run", "--accept-changes", "--set", "budget.trials=5")
         self.assertEqual(sorted(row["revision"] for row in self.json("trials", "run")), [1, 1, 2, 2, 2])

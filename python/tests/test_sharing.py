@@ -70,7 +70,7 @@ class Lab(Project):
 
 
 class Preemption(Lab):
-    def sweep(self, style, more="edition = 2027"):
+    def sweep(self, style, more=""):
         self.write("train.py", TRAIN)
         command = f"{self.python} train.py {self.notes}/tally {style} {{x}}"
         self.wallaby("submit", self.study("sweep", command, [1, 2], more), "--priority", 1)
@@ -116,7 +116,7 @@ class Preemption(Lab):
         for name, more, step in [("sweep", "", 11), ("stated", "model.resumes = true", 17)]:
             (self.notes / "tally").unlink(missing_ok=True)
             command = f"sh train.sh {self.notes}/tally {{x}}"
-            self.wallaby("submit", self.study(name, command, [1, 2], f"edition = 2027\n{more}"), "--priority", 1)
+            self.wallaby("submit", self.study(name, command, [1, 2], more), "--priority", 1)
             self.wait_for(lambda it=step: {f"1 {it}", f"2 {it}"} <= set(self.tally()))
             self.urgent(f"before-{name}")
             self.end_of(name)
@@ -125,7 +125,7 @@ class Preemption(Lab):
 
     def test_a_study_within_its_share_of_slots_gives_up_the_cpus_that_an_urgent_trial_needs(self):
         self.start("--cpus", "4", slots=4)
-        self.sweep("periodic", "edition = 2027\nresources.cpus = 2")
+        self.sweep("periodic", "resources.cpus = 2")
         self.urgent(more="resources.cpus = 4")
         self.end_of("urgent")
         self.assertEqual(self.finish(4), [])
@@ -133,7 +133,7 @@ class Preemption(Lab):
     def test_a_study_gives_up_the_only_node_with_a_label(self):
         self.start("--labels", "rack={}", count=3)
         selects = 'resources.labels.rack = "n1"'
-        self.sweep("periodic", f"edition = 2027\n{selects}")
+        self.sweep("periodic", selects)
         self.urgent(more=selects)
         self.end_of("urgent")
         self.assertEqual(self.finish(3), [])
@@ -156,21 +156,14 @@ class Preemption(Lab):
         self.await_wait("second", "cannot resume")
         self.finish(3)
 
-    def test_a_study_without_the_edition_is_preempted_only_for_an_operator(self):
+    def test_a_study_that_is_not_preemptible_is_preempted_only_for_an_operator(self):
         self.start()
-        self.sweep("periodic", 'model.resumes = "latest"\nbudget.epochs = "any"')
+        self.sweep("periodic", "run.preemptible = false")
         self.urgent()
-        self.await_wait("urgent", "neither the edition nor run.preemptible")
+        self.await_wait("urgent", "run.preemptible")
         self.wallaby("cancel", "urgent")
         self.urgent("second", "--preempt")
         self.end_of("second")
-        self.assertEqual(self.finish(3), [])
-
-    def test_the_operator_s_key_lets_every_study_preempt(self):
-        self.start("--preempt-all", "true")
-        self.sweep("periodic", 'model.resumes = "latest"\nbudget.epochs = "any"')
-        self.urgent()
-        self.end_of("urgent")
         self.assertEqual(self.finish(3), [])
 
 

@@ -94,9 +94,3 @@ class Shuffling(Project):
         moved = folder.rename(self.project / "moved")
         again = self.stage([2, 0, 1])
         self.assertEqual(*([path.read_bytes() for path in sorted(it.iterdir())] for it in (moved, again)))
-
-    def test_shards_of_an_earlier_release_keep_their_study(self):
-        folder = self.stage([0, 1], None)
-        folder.with_suffix(".table").unlink()
-        with self.assertWarnsRegex(UserWarning, "without shuffling"):
-            self.assertEqual(self.stage([0, 1]), folder)

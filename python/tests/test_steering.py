@@ -90,7 +90,8 @@ class Steering(unittest.TestCase):
         self.assertEqual((study.best.trial, study.best.value, study.best.epoch), (1, 86.0, 4), by_number(study))
 
     def test_a_function_that_has_returned_and_does_not_resume_is_not_extended(self):
-        study = wallaby.run(descending, space={"step": [2.0], "length": 2}, epochs=2, **LOSS)
+        space = {"step": [2.0], "length": 2}
+        study = wallaby.run(descending, space=space, epochs=2, settings={"model.resumes": False}, **LOSS)
         with self.assertRaisesRegex(StudyFailed, "its program has exited: clone it"):
             study.extend(0, "+2")
 

@@ -233,30 +233,34 @@ for epoch in (1, 2, 3):
     print(f"epoch {epoch} val_loss {given.lr / epoch}")
 """
 LINUX = unittest.skipUnless(sys.platform == "linux", "the script finds Wallaby through /proc")
-EDITION = "edition = 2027\n"
+# The last value ranks a trial, and a restart gets an empty folder.
+ONE_EPOCH = ("budget.epochs=1", "model.resumes=false")
 LOSSES = [0.9, 0.3, 0.5, 0.7]
 
 
 class Script(Project):
-    def study(self, first=EDITION, script=TRAIN, arguments="--resume {checkpoint}", rest="", **settings):
+    settings = ()
+
+    def flags(self):
+        return [f"--set={it}" for it in self.settings]
+
+    def study(self, script=TRAIN, arguments="--resume {checkpoint}", rest="", **settings):
         self.write("train.py", script)
         settings = settings if "losses" in rest else {"losses": LOSSES, **settings}
         model = "".join(f"{name} = {value!r}\n" for name, value in settings.items())
         trials = "" if "search" in rest else "[budget]\ntrials = 1\n"
         command = f"command = '{sys.executable} train.py {arguments}'\n"
-        self.write(
-            "study.toml", f"{first}[model]\n{command}{model}[objective]\nmetric = 'val_loss'\n{rest}{trials}"
-        )
+        self.write("study.toml", f"[model]\n{command}{model}[objective]\nmetric = 'val_loss'\n{rest}{trials}")
 
     def said(self, *more):
-        done = self.call("run", "study.toml", "--run", "run", "--plain", "--slots", 1, *more)
+        done = self.call("run", "study.toml", "--run", "run", "--plain", "--slots", 1, *self.flags(), *more)
         return done.stdout + done.stderr
 
     def interrupt(self, number):
         """Signals a run at its halt. Returns what it has said."""
         log = self.root / "first.log"
         with log.open("w") as output:
-            command = [program(), "run", "study.toml", "--run", "run", "--plain"]
+            command = [program(), "run", "study.toml", "--run", "run", "--plain", *self.flags()]
             run = subprocess.Popen(command, cwd=self.project, env=self.environment, stdout=output, stderr=output)
         self.addCleanup(run.kill)
         self.wait_for((self.project / "halted").exists)
@@ -283,10 +287,9 @@ class Script(Project):
         return [int(line) for line in self.text("starts.log").split()]
 
 
-class Edition(Script):
+class Defaults(Script):
     def test_the_best_epoch_ranks_and_its_files_are_named(self):
         self.study()
-        self.assertIn('sets model.resumes = "latest", budget.epochs = "any"', self.wallaby("check", "study.toml"))
         self.assertNotIn("warning", self.said())
         best = self.json("best", "run")
         self.assertEqual((best["objective"], best["epoch"], self.curve()), (0.3, 2, list(enumerate(LOSSES, 1))))
@@ -526,18 +529,19 @@ class Edition(Script):
         self.assertEqual(self.text("run/best/files/last.pt"), "1")
 
 
-class WithoutTheLine(Script):
+class OneEpoch(Script):
+    settings = ONE_EPOCH
+
     def test_the_last_value_ranks_and_the_curve_is_recorded(self):
-        self.study("", arguments="", rest=f"[search.space]\nlosses = [{LOSSES}, [0.6, 0.55]]\n")
+        self.study(arguments="", rest=f"[search.space]\nlosses = [{LOSSES}, [0.6, 0.55]]\n")
         said = self.said()
         self.assertIn("epoch 2  val_loss 0.3000", said)
-        self.assertIn("had reached val_loss 0.3000; with `edition = 2027`", said)
         self.assertEqual(self.json("best", "run")["objective"], 0.55)
         self.assertEqual(sorted(self.curve()), sorted([*enumerate(LOSSES, 1), (1, 0.6), (2, 0.55)]))
         self.assertEqual(len(self.text("run/metrics.csv").splitlines()), 3)
 
     def test_an_interrupted_folder_is_set_aside_and_that_is_said(self):
-        self.study("", arguments="", halt="printed 3")
+        self.study(arguments="", halt="printed 3")
         self.assertIn("run/folders/trial-0/files; such a trial starts again", self.interrupt(signal.SIGTERM))
         self.assertIn("run/folders/trial-0-interrupted/files", self.said())
         self.assertEqual((self.starts(), self.curve()), ([0, 0], list(enumerate(LOSSES, 1))))
@@ -555,11 +559,12 @@ class LateError(Script):
         self.assertIn("final", [it.read_text() for it in (self.project / "run").rglob("model.bin")])
 
     def test_the_folder_and_all_values_are_kept(self):
-        for first, more in [("", ()), (EDITION, ()), ("", ("--set", "budget.epochs=4"))]:
-            with self.subTest(first + str(more)):
+        for settings in [(), ONE_EPOCH, ("budget.epochs=4", "model.resumes=false")]:
+            with self.subTest(settings):
                 self.setUp()
-                self.study(first, arguments="", fail="end")
-                self.assertIn("`wallaby weights run 0 --last --files DIR`", self.said(*more))
+                self.settings = settings
+                self.study(arguments="", fail="end")
+                self.assertIn("`wallaby weights run 0 --last --files DIR`", self.said())
                 self.wallaby("weights", "run", 0, "--last", "--files", "left")
                 self.assertEqual(
                     (self.text("left/model.bin"), self.curve()), ("final", list(enumerate(LOSSES, 1)))
@@ -570,7 +575,7 @@ class LateError(Script):
 class OnACluster(Script):
     def test_a_curve_and_the_folder_of_a_failure_reach_the_client(self):
         python = python_for_other_accounts() or sys.executable
-        self.study("", script=TRAIN.replace('"starts.log"', "os.devnull"), arguments="", fail="end")
+        self.study(script=TRAIN.replace('"starts.log"', "os.devnull"), arguments="", fail="end")
         self.write("study.toml", self.text("study.toml").replace(sys.executable, python))
         self.start_cluster(3, lambda name: [], python=python)
         self.wallaby("submit", "study.toml")
@@ -581,16 +586,17 @@ class OnACluster(Script):
 
 
 class Rows(Script):
-    def rows(self, text, first=""):
+    def rows(self, text, settings=()):
         script = f"import os\nopen(os.environ['WALLABY_FOLDER'] + '/m.csv', 'w').write({text!r})"
         self.setUp()
-        self.study(first, script=script, arguments="", rest="file = 'm.csv'\n")
+        self.settings = settings
+        self.study(script=script, arguments="", rest="file = 'm.csv'\n")
         return self.said()
 
     def test_rows_without_a_rising_step_are_no_curve(self):
-        for first in ("", EDITION):
-            self.assertIn("a row for each fold", self.rows("fold,val_loss\n0,0.1\n1,0.9\n", first))
-            self.assertIn("may be folds", self.rows("val_loss\n0.1\n0.9\n", first))
+        for settings in ((), ONE_EPOCH):
+            self.assertIn("a row for each fold", self.rows("fold,val_loss\n0,0.1\n1,0.9\n", settings))
+            self.assertIn("may be folds", self.rows("val_loss\n0.1\n0.9\n", settings))
             self.assertEqual(self.json("best", "run")["objective"], 0.9)
-        self.rows("epoch,val_loss\n0,0.1\n1,0.9\n", EDITION)
+        self.rows("epoch,val_loss\n0,0.1\n1,0.9\n")
         self.assertEqual((self.json("best", "run")["objective"], self.curve()), (0.1, [(0, 0.1), (1, 0.9)]))

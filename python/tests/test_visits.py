@@ -11,7 +11,6 @@ from projects import Project
 from servers import free_port
 
 STUDY = """
-edition = 2027
 study.name = "s"
 data = { format = "files", path = "data/*/train-*", validation = "data/val" }
 search = { sampler = "grid", space.rate = [0.1] }
@@ -319,7 +318,8 @@ class OnOneMachine(Visits):
 
     def test_the_default_validation_is_capped_in_bytes(self):
         self.write("study.toml", STUDY.replace(', validation = "data/val"', ""))
-        self.assertIn('data.validation_max = "1GB"', self.wallaby("check", "study.toml", AS_CLASS))
+        self.said(AS_CLASS)
+        self.assertEqual(json.loads((self.project / "r1/study.json").read_text())["data"]["validation_max"], "1GB")
         for cap, expected in [(1000, "10 training shards"), (14, "11 training shards"), (1, "11 training shards")]:
             self.assertIn(
                 expected, self.wallaby("check", "study.toml", AS_CLASS, f"--set=data.validation_max={cap}")
@@ -330,8 +330,8 @@ class OnOneMachine(Visits):
         data_bytes = sum(map(len, NAMES))
         self.assertEqual((checked["hops_per_epoch"], checked["break_even_bytes"]), (4, 3 * data_bytes // 8))
         self.assertIn("so copying the shards is quicker", self.wallaby("check", "study.toml", AS_CLASS, "--trial"))
-        self.write("study.toml", STUDY.replace("edition = 2027", ""))
-        self.assertIn("up to 12 hops per epoch", self.wallaby("check", "study.toml", AS_CLASS))
+        without_visits = self.wallaby("check", "study.toml", AS_CLASS, "--set=data.partitions=12")
+        self.assertIn("up to 12 hops per epoch", without_visits)
 
 
 class OnACluster(Visits):

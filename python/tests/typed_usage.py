@@ -14,7 +14,7 @@ def objective(trial: wallaby.ObjectiveTrial) -> float:
 def calls(trial: wallaby.dynamic.Trial) -> None:
     objective(trial)
     wallaby.run(objective)
-    wallaby.run(objective, epochs="any", edition=2027)
+    wallaby.run(objective, epochs="any")
     wallaby.run(objective, epochs="many")  # type: ignore[arg-type]
     wallaby.optuna.create_study().optimize(objective)
     wallaby.report(loss=1)

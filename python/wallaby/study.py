@@ -84,12 +84,12 @@ def run(
         metric: The objective's name, or a list for multi-objective search. Required for commands, and for
             functions with a `space`.
         direction: "maximize" or "minimize", or one per metric. Default: inferred for well-known metrics.
-        trials: The number of trials. Default: 20, or under the edition as many as `trainings` pays for.
+        trials: The number of trials. Default: as many as `trainings` pays for.
         epochs: Epochs per trial; for a function or command, its number of reports, or "any" to leave that open.
-            Default: 10 for built-in models and classes; otherwise 1, unless the edition has another.
+            Default: 10 for built-in models and classes; otherwise "any".
         sampler: "auto" (default), "curve", "gp", "tpe", "cma-es", "nsga2", "random", "sobol" or "grid".
         policy: The pruner or scheduler: "none", "auto", "median", "halving", "hyperband", "asha", "pbt" or "pb2",
-            or a dict with `name` and its options. Default: "auto" with `trainings`, otherwise "none".
+            or a dict with `name` and its options. Default: "auto", or "none" with `trials`.
         slots: How many trials train concurrently in a local run. Default: one per core or GPU.
         seed: The study's random seed.
         name: The prefix of the run's name. Default: derived from `model` or `data`.
@@ -105,10 +105,9 @@ def run(
             its mean, and `best.repeats` has an interval.
         timeout: The study ends after this many seconds of running time, if `trials` has not ended it before.
         env: Names of environment variables that trials on a cluster get from this process, such as "HF_TOKEN".
-        edition: A set of defaults, such as 2027, which is recommended for a new study. Other arguments and
-            `settings` override them.
+        edition: Has no effect.
         trainings: The most training, in trials that are not pruned. What pruning saves goes to further trials.
-            Default under the edition: 20, or as many as fit `timeout`.
+            Default, without `trials` or another policy: 20, or as many as fit `timeout`.
 
     Raises:
         StudyFailed: The study is invalid or cannot run, or no trial has a result.
@@ -117,7 +116,6 @@ def run(
     if isinstance(env, (str, dict)):
         raise TypeError('env takes a list of names, such as ["HF_TOKEN"]; their values come from os.environ')
     keys = {
-        "edition": edition,
         "objective.metric": metric,
         "objective.direction": _direction(direction),
         "budget.trials": trials,

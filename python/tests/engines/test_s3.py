@@ -90,7 +90,7 @@ class S3(Store):
 
     def test_a_trial_trains_on_shards_through_the_cache(self):
         self.write("model.py", test_visits.CLASS)
-        study = self.write("shards.toml", f"edition = 2027\n{SHARDS}\nsearch.space.x = [1]\nbudget.epochs = 2")
+        study = self.write("shards.toml", f"{SHARDS}\nsearch.space.x = [1]\nbudget.epochs = 2")
         self.wallaby("run", study, "--run", "r", "--set=objective.epoch=last")
         self.assertEqual(self.json("best", "r")["metrics"], {"loss": 2})
         self.assertEqual(len(list(self.root.glob("cache/wallaby/shards/*.*"))), 2)

@@ -42,7 +42,6 @@ time.sleep(3)
 print("loss:", framework.LOSS)
 """
 STUDY = """
-edition = 2027
 model.command = "python3 train.py {x}"
 search = { sampler = "grid", space.x = [1, 2] }
 objective.metric = "loss"

@@ -11,7 +11,6 @@ import pytest
 from manual import ROOT
 
 STUDY = """
-edition = 2027
 data = { path = "table.csv", target = "y", partitions = 4 }
 model = { family = "mlp", hidden = [8] }
 search = { sampler = "grid", space.learning_rate = [0.001, 0.003, 0.01, 0.03] }

@@ -9,7 +9,16 @@ import re
 from typing import TYPE_CHECKING, Any, Optional
 
 from .._host.project_code import is_project_file, source_digest
-from .manifest import EPOCH_MODE, Manifest, differences, document_parts, has_epochs, is_revisable
+from .manifest import (
+    DEFAULT_LENGTH,
+    EPOCH_MODE,
+    LENGTH,
+    Manifest,
+    differences,
+    document_parts,
+    has_epochs,
+    is_revisable,
+)
 
 if TYPE_CHECKING:
     from .plan import Plan
@@ -23,7 +32,7 @@ class Entry:
     title: str
     # The `.study` folder, which may not exist.
     folder: pathlib.Path
-    # None for a study of an earlier release.
+    # None for a study that was submitted from another folder, or that a release before 0.5 has stored.
     manifest: Optional[Manifest]
 
     def document(self) -> dict[str, Any]:
@@ -55,19 +64,26 @@ class Entry:
 
     def command_sources(self) -> list[str]:
         """The files that a command study tracks, sorted."""
-        if self.manifest:
-            return sorted(label[len("file ") :] for label in self.manifest.parts if label.startswith("file "))
-        copies = self.folder.with_name(self.title) / "code"
-        names = (str(path.relative_to(copies)) for path in copies.rglob("*") if path.is_file())
-        return sorted(re.sub("^_outside/", "/", name) for name in names)
+        labels = self.manifest.parts if self.manifest else {}
+        return sorted(label.removeprefix("file ") for label in labels if label.startswith("file "))
 
     def last_used(self) -> float:
         file = self.folder / "study.json"
         return file.stat().st_mtime if file.exists() else 0.0
 
+    def parts_of(self, plan: "Plan") -> dict[str, str]:
+        """The parts of `plan`, as the manifest of this study has them if it is that call's study."""
+        parts = plan.parts()
+        is_unmarked = self.manifest is not None and LENGTH not in self.manifest.parts
+        if is_unmarked and parts.get(LENGTH) == DEFAULT_LENGTH:
+            # A study whose default was one epoch has no such part, although its call states no length either.
+            if "epochs" not in self.document().get("budget", {}):
+                del parts[LENGTH]
+        return parts
+
     def differences(self, plan: "Plan") -> list[str]:
         if self.manifest:
-            found = differences(self.manifest.parts, plan.parts())
+            found = differences(self.manifest.parts, self.parts_of(plan))
             return found or ["the code or space of an interrupted revision"]
         document = self.document()
         found = differences(document_parts(document), document_parts(plan.document))
@@ -119,25 +135,11 @@ class Catalog:
         return None
 
     def _exact_among(self, entries: list[Entry], plan: "Plan") -> Optional[Entry]:
-        parts = plan.parts()
         for entry in entries:
-            if entry.manifest and entry.manifest.parts == parts and not entry.manifest.is_revising:
+            if entry.manifest and entry.manifest.parts == entry.parts_of(plan) and not entry.manifest.is_revising:
                 return entry
-        unclaimed = [entry for entry in entries if entry.manifest is None]
-        own = next((entry for entry in unclaimed if entry.title == plan.title()), None)
-        return own or next((entry for entry in unclaimed if self._has_legacy_title(entry, plan)), None)
-
-    @staticmethod
-    def _has_legacy_title(entry: Entry, plan: "Plan") -> bool:
-        # Those titles depend on the budget, which may have grown since.
-        for budget in (entry.document().get("budget", {}), plan.document.get("budget", {})):
-            format_2, format_3 = plan.legacy_titles(budget)
-            # A study of format 2 belongs to the first code that asked for it.
-            claim = entry.folder / ".identity"
-            is_ours = not claim.exists() or claim.read_text() == format_3
-            if entry.title == format_3 or entry.title == format_2 and is_ours:
-                return True
-        return False
+        titles = plan.stored_titles()
+        return next((entry for entry in entries if entry.manifest is None and entry.title in titles), None)
 
     def nearest(self, plan: "Plan") -> Optional[tuple[Entry, list[str]]]:
         """The last used study, preferably one that a revision can turn into `plan`; and how it differs."""

@@ -10,11 +10,16 @@ from typing import Any, Optional
 
 from .choices import plain
 
-# The one key of a study file that is in no section.
+# A top-level key of a study file that has no effect. Stored study files, manifests and titles may have it.
 EDITION = "edition"
 
 # The value of `budget.epochs` that declares no length.
 ANY_EPOCHS = "any"
+
+# The label of a length that is "any", or that the call leaves to the default.
+LENGTH = "budget.epochs"
+# Its value for the default. Stored manifests and titles have this text.
+DEFAULT_LENGTH = "the edition's default"
 
 # The label of whether a function has several epochs.
 EPOCH_MODE = "epochs (with 1 a trial is ranked by its last report, with more each report is an epoch)"
@@ -34,8 +39,6 @@ class Manifest:
     parts: dict[str, str]
     # Hashes whose change is reported, but does not start a new study.
     watched: dict[str, str] = dataclasses.field(default_factory=dict)
-    # What an earlier release did not compare when it started the study.
-    unverified: list[str] = dataclasses.field(default_factory=list)
     # From `Choices.literals`, of all revisions.
     choices: list[Any] = dataclasses.field(default_factory=list)
     # From `Choices.modules`, of all revisions.
@@ -53,6 +56,7 @@ class Manifest:
             fields = json.loads(cls.path(study_folder, is_cluster).read_text(encoding="utf-8"))
         except FileNotFoundError:
             return None
+        fields["parts"].pop(EDITION, None)
         return cls(**{field.name: fields[field.name] for field in dataclasses.fields(cls) if field.name in fields})
 
     def write(self, study_folder: pathlib.Path, is_cluster: bool) -> None:
@@ -70,14 +74,14 @@ def write_atomically(path: pathlib.Path, content: bytes, mode: int = 0o666) -> N
 
 
 def has_epochs(document: dict[str, Any]) -> bool:
-    """Whether a study file itself allows more than one epoch. Only the binary knows an edition's default."""
+    """Whether a study file itself allows more than one epoch. Only the binary knows the default."""
     epochs = document.get("budget", {}).get("epochs", 1)
     return epochs == ANY_EPOCHS or isinstance(epochs, numbers.Real) and float(epochs) > 1
 
 
 def document_parts(document: dict[str, Any]) -> dict[str, str]:
     """Hashes the keys of a study file, except for budgets and the places of code."""
-    values: dict[str, Any] = {EDITION: document[EDITION]} if EDITION in document else {}
+    values: dict[str, Any] = {}
     for section, table in document.items():
         for key, value in table.items() if section not in (EDITION, "budget", "run") else ():
             if (section, key) == ("search", "space") and isinstance(value, dict):

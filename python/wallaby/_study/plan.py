@@ -14,11 +14,10 @@ from .. import process, source
 from .._code.stored_code import SCRIPT, StoredCode
 from .._host.project_code import import_path, source_digest
 from .._host.scratch import ScratchFolder
-from .._identity import legacy_digest
 from ..process import output_of
 from .choices import Choices, plain, range_notes
 from .in_memory import file_of
-from .manifest import ANY_EPOCHS, EDITION, EPOCH_MODE, document_parts, has_epochs
+from .manifest import ANY_EPOCHS, DEFAULT_LENGTH, EDITION, EPOCH_MODE, LENGTH, document_parts, has_epochs
 from .prior_results import table_of
 
 Space = dict[str, Any]
@@ -50,15 +49,11 @@ class Plan:
         self._parts: dict[str, str] = {}
         self._marks: list[Any] = []
         self._code_marks: list[Any] = []
-        # How formats 2 and 3 identified the code.
-        self._legacy_marks: Optional[tuple[list[Any], list[Any]]] = None
         # Where code is, which is the same code elsewhere.
         self._places: dict[str, str] = {}
         encode = self.choices.encode_space if is_python else plain
         for key, value in keys.items():
-            if value is not None and key == EDITION:
-                self.document[key] = value
-            elif value is not None:
+            if value is not None and key != EDITION:
                 is_space = key == "search.space" and isinstance(value, dict)
                 section, _, key = key.partition(".")
                 self._table(section)[key] = encode(value) if is_space else value
@@ -78,9 +73,9 @@ class Plan:
     def _mark_undeclared_length(self) -> None:
         """A number of epochs may grow, but a study without one cannot be given one, nor the reverse."""
         epochs = self.document.get("budget", {}).get("epochs")
-        if epochs == ANY_EPOCHS or epochs is None and EDITION in self.document:
-            self._parts["budget.epochs"] = epochs or "the edition's default"
-            self._marks.append(self._parts["budget.epochs"])
+        if epochs is None or epochs == ANY_EPOCHS:
+            self._parts[LENGTH] = epochs or DEFAULT_LENGTH
+            self._marks.append(self._parts[LENGTH])
 
     def set_script(self, function: str, text: str) -> None:
         """Sets a fixed script that defines the study's function."""
@@ -116,11 +111,9 @@ class Plan:
         return other
 
     def _set_sources(self, paths: list[str]) -> None:
-        command = self.document["model"]["command"]
         self.sources = {path: source_digest(path) for path in paths}
         self._parts.update({f"file {path}": it for path, it in self.sources.items()}, **{"the model": "command"})
         self._code_marks = [(path, hashlib.sha256(pathlib.Path(path).read_bytes()).hexdigest()) for path in paths]
-        self._legacy_marks = [_stamp(word) for word in command.split() if os.path.isfile(word)], self._code_marks
 
     def _sources_of_command(self) -> list[str]:
         # Only the model counts here; a cluster may have resources that this machine lacks.
@@ -233,20 +226,18 @@ class Plan:
 
     def title(self, attempt: int = 0) -> str:
         """The name for a new study; `attempt` gives alternatives."""
-        return self._title(self._code_marks + [attempt] * bool(attempt), {})
+        return self._title(self.document, self._code_marks + [attempt] * bool(attempt) + self._marks)
 
-    def legacy_titles(self, budget: dict[str, Any]) -> tuple[str, str]:
-        """The names that formats 2 and 3 gave this study, if it had that budget."""
-        if self._legacy_marks is None and self.code:
-            model = self.code.model
-            self._legacy_marks = [source.format_2_identity(model)], [legacy_digest(model)]
-        format_2, format_3 = self._legacy_marks or ([], [])
-        return self._title(format_2, budget), self._title(format_3, budget)
+    def stored_titles(self) -> set[str]:
+        """The names that this study may have been given. An edition was part of the name, and its absence too."""
+        marks = self._code_marks + self._marks
+        with_edition = self._title({**self.document, EDITION: 2027}, marks)
+        without_edition = self._title(self.document, [mark for mark in marks if mark != DEFAULT_LENGTH])
+        return {self.title(), with_edition, without_edition}
 
-    def _title(self, code_marks: list[Any], budget: dict[str, Any]) -> str:
+    def _title(self, document: dict[str, Any], marks: list[Any]) -> str:
         """Stored studies are found by this formula, so it never changes."""
-        others = {key: value for key, value in budget.items() if key not in ("trials", "trainings", "epochs")}
-        same = [{**self.document, "budget": others, "run": None}, code_marks + self._marks]
+        same = [{**document, "budget": {}, "run": None}, marks]
         whole = hashlib.sha256(json.dumps(same, sort_keys=True, default=plain).encode())
         for name, content in sorted(self.files.items()):
             if name.startswith("data.") and name != "data.pickle":

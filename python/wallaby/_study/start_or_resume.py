@@ -70,7 +70,7 @@ class Start:
     def prepare_study(self, title: str) -> None:
         """Continues this study, with a revision if the call has changed."""
         entry = self._catalog.named(title)
-        if entry.manifest and entry.manifest.parts == self._manifest.parts and not entry.manifest.is_revising:
+        if entry.manifest and entry.manifest.parts == entry.parts_of(self.plan) and not entry.manifest.is_revising:
             return self._continue(entry)
         self._revise(entry, entry.differences(self.plan))
 
@@ -139,14 +139,10 @@ class Start:
 
     def _continue(self, entry: Entry) -> None:
         self._entry, plan = entry, self.plan
+        self._manifest.parts = entry.parts_of(plan)
         if entry.manifest:
             self._inherit(entry.manifest)
             self._manifest.watched = {**self._manifest.watched, **entry.manifest.watched}
-        elif plan.code and entry.title != plan.title():
-            self._manifest.unverified = sorted({*plan.code.identity.object_labels, *plan.watched()})
-            self.notes.append(
-                f"{self.path} is from an older release, which missed some changes; another name= starts afresh"
-            )
         self._note_unknowns(entry.manifest)
         self._code_folder = entry.code_folder()
         script, model = entry.folder / self._code_folder / SCRIPT, entry.document().get("model", {})
@@ -169,6 +165,7 @@ class Start:
 
     def _revise(self, entry: Entry, labels: list[str]) -> None:
         self._entry = entry
+        self._manifest.parts = entry.parts_of(self.plan)
         if fixed := [label for label in labels if not is_revisable(label)]:
             raise StudyFailed(
                 f"{self.path} cannot continue with a change of {listed(fixed)}; nothing was changed\n"
@@ -210,7 +207,7 @@ class Start:
     def _inherit(self, stored: Manifest) -> None:
         choices = self.plan.result_choices
         choices.add_literals(stored.choices)
-        self._manifest.choices, self._manifest.unverified = choices.literals(), stored.unverified
+        self._manifest.choices = choices.literals()
         self._manifest.choice_modules = {**stored.choice_modules, **self._manifest.choice_modules}
 
     def _note_unknowns(self, stored: Optional[Manifest]) -> None:
@@ -219,7 +216,7 @@ class Start:
         # A file that did not exist at the start is an output.
         changed = [label for label in then if then[label] != now.get(label)]
         changed += [label for label in now if label not in then and not label.startswith(("file", "folder"))]
-        unknown = sorted({*self._manifest.unverified, *(code.identity.uncompared if code else ())})
+        unknown = sorted(code.identity.uncompared) if code else []
         if changed:
             self.notes.append(
                 f"changed since {self.path} started: {listed(changed, 20)}; its trials are kept, "
