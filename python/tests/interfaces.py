@@ -1,12 +1,14 @@
-"""Lists the public interfaces of the installed Wallaby, one fact per line, by running it.
+"""Lists the public names of the installed Wallaby, one per line, by running it.
 
-To record a release: `python interfaces.py > ../../tests/released/interfaces-VERSION.txt`.
+To record those that a release's user docs show, with that release installed:
+`python interfaces.py CHECKOUT > ../../tests/released/documented-VERSION.txt`.
 """
 
 import ast
 import enum
 import inspect
 import json
+import os
 import pathlib
 import re
 import subprocess
@@ -24,15 +26,18 @@ data = { path = "data.csv", target = "y", partitions = 2, test = 0.2 }
 search = { sampler = "random", policy = "halving" }
 budget = { trials = 60, epochs = 2 }
 """
+COMMAND_STUDY = """
+model.command = "env >variables; echo loss: {x}"
+search.space.x = [1]
+objective.metric = "loss"
+"""
 LOCAL = """check study.toml; run study.toml; extend runs/data-1 --trials +1; resume runs/data-1; list; models;
-devices; show runs/data-1; trials runs/data-1; best runs/data-1; hashes runs/data-1; report runs/data-1; clean;
-export runs/data-1 --format json; bench schedule --units 50"""
+devices; show runs/data-1; trials runs/data-1; best runs/data-1; hashes runs/data-1; clean;
+export runs/data-1 --format json"""
 REMOTE = """submit study.toml; watch data; status; status data; list; nodes; members; user list; events; show data;
 fetch data fetched"""
 INTEGRATIONS = ["ray.cluster", "spark.cluster", "lightning.WallabyCallback", "transformers.WallabyCallback"]
 INTEGRATIONS += ["ray.transform", "spark.transform"]
-# How a class is copied, pickled or printed may change.
-INTERNAL = re.compile(r"__(deepcopy|getattr|getstate|reduce|repr|str)__")
 FILES = ["run.json", "best/config.json", "best/test.json", "export/trials.json", "export/epochs.json"]
 
 
@@ -87,9 +92,30 @@ def keys(folder):
         yield from (f"cluster key {section}.{key}" for key in choices(error))
 
 
+def without_effect(folder):
+    """What is still accepted, although no help text or error lists it."""
+    call("check", "study.toml", "--set", "edition=2027", folder=folder)
+    yield "study key edition"
+    for command in ("node", "recover", "restore"):
+        call(command, "--preempt-all", "true", "--help")
+        yield f"flag wallaby {command} --preempt-all VALUE"
+    (folder / "wrong.toml").write_text("cluster.preempt_all = true\ncluster.qqqqqq = 1")
+    if "cluster.preempt_all" not in call("node", "--config", "wrong.toml", folder=folder, check=False):
+        yield "cluster key cluster.preempt_all"
+
+
+def trial_variables(folder):
+    (folder / "project").mkdir()
+    (folder / "project/study.toml").write_text(COMMAND_STUDY)
+    call("run", "study.toml", folder=folder / "project")
+    names = re.findall(r"^(WALLABY_\w+)=", (folder / "project/variables").read_text(), re.M)
+    return (f"variable of a trial {name}" for name in names if name not in os.environ)
+
+
 def fields(path, value):
     yield path
-    if isinstance(value, dict):
+    # The keys of these are a study's own settings, which `keys` lists.
+    if isinstance(value, dict) and not path.endswith((".document", ".space", ".config")):
         kind = f"({value['event']})" if "event" in value else ""
         for key, inner in value.items():
             yield from fields(f"{path}{kind}.{key}", inner)
@@ -175,19 +201,14 @@ def signatures(name, value):
         yield from (f"python {name}.{key}" for key in vars(value) if key[0].islower())
     elif inspect.isclass(value):
         for key, member in inspect.getmembers(value):
-            if not key.startswith("_") and not hasattr(Exception, key):
-                yield from signatures(f"{name}.{key}", member)
-            elif key.startswith("__") and inspect.isfunction(member) and "annotate" not in key:
+            if key == "__init__" or not key.startswith("_") and not hasattr(Exception, key):
                 yield from signatures(f"{name}.{key}", member)
         attributes = re.findall(r"self\.([a-z]\w*)(?:: [^=\n]+)? = ", inspect.getsource(value))
         yield from (f"python {name}.{attribute}" for attribute in attributes)
     elif inspect.isfunction(value):
-        parameters = inspect.signature(value).parameters.values()
-        named = [it for it in parameters if it.kind not in (it.VAR_POSITIONAL, it.VAR_KEYWORD)]
-        yield f"python {name}: requires {[it.name for it in named if it.default is it.empty]}"
-        for position, it in enumerate(parameters):
-            where = f"position {position}" if it.kind == it.POSITIONAL_OR_KEYWORD else it.kind.description
-            yield f"python {name}({it.name}{'' if it.default is it.empty else f'={it.default!r}'}): {where}"
+        for position, it in enumerate(inspect.signature(value).parameters.values()):
+            where = f": position {position}" if it.kind == it.POSITIONAL_OR_KEYWORD else ""
+            yield f"python {name}({it.name}){where}"
 
 
 def integrations():
@@ -219,13 +240,46 @@ def interfaces():
             "x,c,y\n" + "".join(f"{i % 17},{'pq'[i % 2]},{(i % 17 + i % 4) // 7}\n" for i in range(200))
         )
         facts = {*commands(), *keys(folder), *outputs(folder), *operations(folder)}
+        facts.update(trial_variables(folder), without_effect(folder))
     facts.update(*(signatures(f"wallaby.{name}", getattr(wallaby, name)) for name in wallaby.__all__))
     facts.update(signatures("wallaby.dynamic.Trial", wallaby.dynamic.Trial), integrations())
-    facts.update(it for it in signatures("wallaby.optuna", wallaby.optuna) if not INTERNAL.search(it))
-    facts.update(slurm_flags())
+    facts.update(signatures("wallaby.optuna", wallaby.optuna), slurm_flags())
     return {fact.strip() for fact in facts}
 
 
+def code_words(texts):
+    """The words in the code spans and code blocks of Markdown texts."""
+    code = " ".join(span for text in texts for span in re.findall(r"```.*?```|`[^`\n]+`", text, re.S))
+    return {*re.findall(r"[\w-]+", code), *re.findall(r"\w+", code)}
+
+
+def names_in(fact):
+    """The names that the docs must show for a line of `interfaces` to be documented."""
+    kind, _, rest = fact.partition(" ")
+    if kind in ("json", "file"):
+        return re.findall(r"[\w-]+", rest.partition(":")[2])
+    if kind == "rest":
+        # The docs refer to the OpenAPI document for operations and their requests.
+        return re.findall(r"\.(\w+)", rest) if re.search(r" 2\d\d ", rest) else []
+    if kind == "python":
+        return re.findall(r"\w+", re.split(r":| = ", rest)[0].replace(".__init__", ""))
+    if kind == "variable":
+        return rest.split()[-1:]
+    return re.findall(r"[\w-]+", rest.removeprefix("key").partition(":")[0].removesuffix("VALUE"))
+
+
+def documented(checkout):
+    """The lines of `interfaces` whose names the user docs show. A field must be in a section about JSON."""
+    patterns = ("README.md", "python/README.md", "docs/*.md", "docs/guides/*.md", "docs/tutorials/*.md")
+    pages = {path: path.read_text() for pattern in patterns for path in checkout.glob(pattern)}
+    shown = code_words(pages.values())
+    prose = (text for path, text in pages.items() if path.name not in ("study-file.md", "compatibility.md"))
+    sections = (section for text in prose for section in re.split(r"\n#{2,} ", text))
+    fields = code_words(it for it in sections if re.search(r"--json|its JSON|[Ii]n JSON|JSON and|best/", it))
+    for fact in sorted(interfaces()):
+        if set(names_in(fact)) <= (fields if fact.startswith(("json", "file", "rest")) else shown):
+            yield fact
+
+
 if __name__ == "__main__":
-    # Where trial numbers are keys, the first ten show the shape.
-    print(*(it for it in sorted(interfaces()) if not re.match(r"json .*\.\d{2,}\b", it)), sep="\n")
+    print(*documented(pathlib.Path(sys.argv[1])), sep="\n")

@@ -81,13 +81,14 @@ CHANNELS = {"report": "", "print": "", "file": 'objective.file = "log.csv"'}
 RESUMES = {"false": "false", "true": "true", "latest": '"latest"'}
 # The key, and the steps of an epoch.
 BUDGETS = {
-    "default": ("", 24),
+    "one": ("budget.epochs = 1", 24),
+    "any": ('budget.epochs = "any"', 4),
     "epochs": ("budget.epochs = 6", 4),
     "progress": ('budget.progress = { name = "step", every = 8, total = 24 }', 8),
 }
 SIGNALS = {"whole": None, "sigterm": signal.SIGTERM, "kill": signal.SIGKILL}
 
-# The events that 0.5 has for a local run, but for snapshots. Fields with times, paths or messages are left out.
+# The events of a local run, but for snapshots. Fields with times, paths or messages are left out.
 EVENT_FIELDS = {
     "run_started": ["epochs"],
     "run_resumed": ["epochs"],
