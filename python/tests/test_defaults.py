@@ -99,7 +99,7 @@ class StoredWithOtherDefaults(Calls):
             self.assertEqual(again[:3], (stored.path, 0.5, 3))
 
     def test_a_study_without_a_manifest_is_found_by_the_title_that_0_6_gave_it(self) -> None:
-        for title in ("study-9e1ee937", "study-TITLE"):
+        for title in ("study-9e1ee937", "study-fa6cb5dd"):
             with self.subTest(title):
                 self.setUp()
                 patch = f"from wallaby._study.plan import Plan\nPlan.title = lambda *_: {title!r}\n"
