@@ -278,7 +278,7 @@ impl StudyFile {
             partitions_per_epoch: self.data.partitions_per_epoch,
             shuffles_order: None,
             trains_in_visits: None,
-            converted: None,
+            converted: false,
             program: program.map(|program| program.spec.clone()),
             scheduling: Some(self.scheduling())
                 .filter(|scheduling| *scheduling != Scheduling::default()),
