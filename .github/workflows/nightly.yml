@@ -32,7 +32,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The semver and upgrade checks build the last release.
+          # The upgrade check builds the last release.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       - uses: ./.github/actions/as-root

@@ -28,7 +28,7 @@ pub(crate) fn assert_logged(log: &str, node: &str, steps: &[&str]) {
     }
     for line in log.lines().filter(|line| line.contains("debug_log")) {
         assert!(line.len() < 600, "{line}");
-        assert!(!line.contains("learning_rate") && !line.contains("Beat"), "{line}");
+        assert!(!line.contains("learning_rate") && !line.contains("Heartbeat"), "{line}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a study gets under the edition if it sets nothing about its search.
+//! What a study gets if it sets nothing about its search.
 
 use crate::run_record::RunRecord;
 use crate::sandbox::Sandbox;
@@ -13,7 +13,7 @@ const SCRIPT: &str = r#"BEGIN {
     }
 }"#;
 
-const STUDY: &str = r#"edition = 2027
+const STUDY: &str = r#"
 [model]
 command = "awk -v lr={lr} -v x={x} -v best={best} -v epochs={length} -f train.awk"
 best = 1e-4
@@ -76,12 +76,11 @@ fn it_spends_twenty_trainings_alike_on_any_slots_and_can_be_extended() {
 }
 
 #[test]
-fn code_without_a_curve_gets_the_trials_of_a_study_without_the_edition() {
+fn code_without_a_curve_gets_the_same_trials_as_with_twenty_stated_ones() {
     let sandbox = project();
-    sandbox.write("plain.toml", STUDY.trim_start_matches("edition = 2027"));
     output(&sandbox, "run study.toml --run new --set model.length=1");
-    output(&sandbox, "run plain.toml --run old --set model.length=1");
-    assert_eq!(trials(&study(&sandbox, "new")), trials(&study(&sandbox, "old")));
+    output(&sandbox, "run study.toml --run stated --set model.length=1 --set budget.trials=20");
+    assert_eq!(trials(&study(&sandbox, "new")), trials(&study(&sandbox, "stated")));
     output(&sandbox, "extend new --trials +3");
     assert_eq!(study(&sandbox, "new").trials.len(), 23);
     output(&sandbox, "verify new");
@@ -166,8 +165,7 @@ for epoch in range(done + 1, 9):
     for (loads, epochs) in [("False", "8"), ("False", "any"), ("True", "8")] {
         let sandbox = project();
         sandbox.write("train.py", script.replace("LOADS", loads));
-        let study_file = "edition = 2027
-model.command = 'python3 train.py {x}'
+        let study_file = "model.command = 'python3 train.py {x}'
 search.space.x = { low = 0.0, high = 1.0 }
 objective.metric = 'loss'
 budget.trainings = 4";

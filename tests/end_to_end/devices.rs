@@ -59,13 +59,12 @@ fn auto_checks_a_gpu_once_and_keeps_a_study_on_the_device_that_it_began_on() {
     let rows: String = (0..200).map(|row| format!("{row}.5,{}\n", ["a", "b"][row % 2])).collect();
     sandbox.write("rows.csv", format!("x,y\n{rows}"));
     let data = "data = { path = 'rows.csv', target = 'y' }";
-    sandbox
-        .write("s.toml", format!("edition = 2027\n{data}\nbudget = {{ trials = 2, epochs = 2 }}"));
+    sandbox.write("s.toml", format!("{data}\nbudget = {{ trials = 2, epochs = 2 }}"));
     let cache = sandbox.path("cache");
-    let wallaby = |line: &str, is_card: bool| {
+    let wallaby = |line: &str, has_gpu: bool| {
         let command = sandbox.wallaby(&line.split(' ').collect::<Vec<_>>());
         let command = command.env("XDG_CACHE_HOME", cache.to_str().unwrap());
-        let command = if is_card { command.env("WALLABY_SOFTWARE_CARDS", "1") } else { command };
+        let command = if has_gpu { command.env("WALLABY_SOFTWARE_CARDS", "1") } else { command };
         command.finish().expect(0)
     };
     let hashes = |run: &str| wallaby(&format!("hashes {run}"), false).out;
@@ -107,7 +106,7 @@ fn auto_checks_a_gpu_once_and_keeps_a_study_on_the_device_that_it_began_on() {
 #[cfg(not(any(feature = "wgpu", feature = "cuda")))]
 #[test]
 fn a_gpu_that_this_build_cannot_use_is_reported_with_its_install_command() {
-    let stderr = |variable: &str, gpus: &str, family: &str| {
+    let stderr_with = |variable: &str, gpus: &str, family: &str, flags: &[&str]| {
         let sandbox = Sandbox::new();
         let rows: String =
             (0..60).map(|row| format!("{row}.5,{}\n", ["a", "b"][row % 2])).collect();
@@ -117,14 +116,18 @@ fn a_gpu_that_this_build_cannot_use_is_reported_with_its_install_command() {
              [budget]\ntrials = 1\nepochs = 1\n"
         );
         sandbox.write("small.toml", &study);
-        sandbox.wallaby(&["run", "small.toml"]).env(variable, gpus).finish().expect(0).err
+        let run = sandbox.wallaby(&[&["run", "small.toml"], flags].concat());
+        run.env(variable, gpus).finish().expect(0).err
     };
+    let stderr =
+        |variable: &str, gpus: &str, family: &str| stderr_with(variable, gpus, family, &[]);
+    let on_cpu = stderr_with("CUDA_VISIBLE_DEVICES", "0", "mlp", &["--set", "run.device=cpu"]);
+    assert!(on_cpu.contains("then set run.device = \"auto\""), "{on_cpu}");
     let nvidia = stderr("CUDA_VISIBLE_DEVICES", "0,1", "mlp");
     for part in [
         "built-in models train on the CPU, but CUDA_VISIBLE_DEVICES lists 2 GPUs",
         "cargo install --locked --path . --features cuda",
         "MATURIN_PEP517_ARGS='--features cuda' pip install",
-        "then set run.device = \"auto\"",
     ] {
         assert!(nvidia.contains(part), "{nvidia}");
     }

@@ -28,8 +28,7 @@ fn check(path: &Path, allowed: &[&str]) {
         for rest in std::fs::read_to_string(path).unwrap().split("crate::").skip(1) {
             let name = rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
             let module = if name.eq_ignore_ascii_case("error") { "api" } else { name };
-            let is_allowed = module == "deprecated" || allowed.contains(&module);
-            assert!(is_allowed, "{} uses {module}", path.display());
+            assert!(allowed.contains(&module), "{} uses {module}", path.display());
         }
     }
 }
@@ -39,7 +38,7 @@ fn modules_use_only_lower_layers() {
     for entry in Path::new(env!("CARGO_MANIFEST_DIR")).join("src").read_dir().unwrap() {
         let path = entry.unwrap().path();
         let module = path.file_stem().unwrap().to_str().unwrap();
-        if !["lib", "main", "deprecated"].contains(&module) {
+        if !["lib", "main"].contains(&module) {
             let layer = LAYERS.iter().position(|layer| *layer == module).expect(module);
             check(&path, &LAYERS[..=layer]);
         }

@@ -30,7 +30,7 @@ impl Invocation {
         command.args(arguments).current_dir(folder).env_remove(FAULTS).env_remove(CLUSTER);
         command.env("CUDA_VISIBLE_DEVICES", "").env_remove("WALLABY_SOFTWARE_CARDS");
         // Hide any saved cluster login.
-        command.env("XDG_CONFIG_HOME", folder.join("nobody"));
+        command.env("XDG_CONFIG_HOME", folder.join("no-config"));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Self(command)
     }

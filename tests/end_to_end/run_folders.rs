@@ -114,16 +114,16 @@ fn corrupt_run_json_is_reported() {
 #[test]
 fn paths_that_are_not_runs_are_neither_read_nor_written() {
     let sandbox = Sandbox::new();
-    sandbox.write("letters/mother.txt", "dear mother");
-    for run in ["letters", "nowhere", "classes.csv"] {
+    sandbox.write("notes/todo.txt", "not a run");
+    for run in ["notes", "nowhere", "classes.csv"] {
         for command in ["resume", "hashes", "best", "verify"] {
             let rejected = sandbox.wallaby(&[command, run]).finish();
             assert_eq!(rejected.code(), Some(6), "{command} {run:?}: {rejected:#?}");
         }
     }
-    sandbox.study("letters", &[]).finish().expect(6).expect_stderr("letters is not empty");
+    sandbox.study("notes", &[]).finish().expect(6).expect_stderr("notes is not empty");
     sandbox.study("classes.csv", &[]).finish().expect(6);
-    assert_eq!(sandbox.list("letters"), ["mother.txt"]);
+    assert_eq!(sandbox.list("notes"), ["todo.txt"]);
     assert!(!sandbox.path("nowhere").exists());
 }
 

@@ -1,15 +1,21 @@
 //! Data that released builds stored, from `tests/fixtures/`, compared with what those builds printed.
 
 mod clusters;
+mod editions;
 mod migration;
 mod programs;
 mod runs;
 
 use crate::process::Finished;
+use crate::run_record::RunRecord;
 use crate::sandbox::Sandbox;
 use serde_json::Value as Json;
 use std::fs::File;
 use std::path::Path;
+use wallaby_core::record::Record;
+
+/// Part of the line in which `verify` says from where on it replays a converted study.
+const REPLAY_NOTICE: &str = "earlier release";
 
 /// The formats whose fixtures have every kind of study. Later ones are used only by some records.
 const FORMATS: std::ops::RangeInclusive<u16> = 1..=3;
@@ -17,7 +23,8 @@ const FORMATS: std::ops::RangeInclusive<u16> = 1..=3;
 /// Every fixture with all kinds of runs and a cluster, and the format of its records.
 fn fixtures() -> impl Iterator<Item = (String, u16)> {
     let of_formats = FORMATS.map(|format| (format!("format-{format}"), format));
-    let of_releases = [("release-0.3", 3), ("release-0.4", 3), ("release-0.5", 10)];
+    let of_releases =
+        [("release-0.3", 3), ("release-0.4", 3), ("release-0.5", 10), ("release-0.6", 11)];
     of_formats.chain(of_releases.map(|(name, format)| (name.to_owned(), format)))
 }
 
@@ -87,6 +94,30 @@ fn assert_matches_fixture_with(
     for rows in files.iter().filter(|file| file.ends_with(".csv")) {
         assert_close(&wallaby(&format!("predict {at} --data {rows}")).out, &expected(rows));
     }
+}
+
+/// How often a run's journal says that it continues under today's rules.
+fn upgrades(sandbox: &Sandbox, run: &str) -> usize {
+    let records = RunRecord::read(&sandbox.path(run)).records;
+    records.iter().filter(|record| matches!(record, Record::StudyUpgraded { .. })).count()
+}
+
+/// Asserts that `verify` replays a run from its start.
+#[track_caller]
+fn assert_replays_whole(sandbox: &Sandbox, run: &str) {
+    let verified = succeed(sandbox, &format!("verify {run}"));
+    let printed = verified.out + &verified.err;
+    assert!(printed.contains("each follows") && !printed.contains(REPLAY_NOTICE), "{printed}");
+    assert_eq!(upgrades(sandbox, run), 0, "{run}");
+}
+
+/// Asserts that `verify` passes and says from where on it replays. Returns what it prints.
+#[track_caller]
+fn assert_replays_in_part(sandbox: &Sandbox, run: &str) -> String {
+    let verified = succeed(sandbox, &format!("verify {run}"));
+    let printed = verified.out + &verified.err;
+    assert!(printed.contains(REPLAY_NOTICE), "{run}: {printed}");
+    printed
 }
 
 /// Asserts that two tables are equal, up to floating-point differences between CPUs.

@@ -59,7 +59,10 @@ fn clock_jumps_on_leader_and_follower_do_not_affect_results() {
     cluster.kill(&follower);
     cluster.start(&follower);
     let back = await_alive(&cluster, &leader, &follower);
-    assert!(back.boot + 6 * HOUR.as_nanos() as u64 <= before.boot, "{before:?}, {back:?}");
+    assert!(
+        back.incarnation_number + 6 * HOUR.as_nanos() as u64 <= before.incarnation_number,
+        "{before:?}, {back:?}"
+    );
     // Elect a leader whose clock is in the past: it reads the clock when its term starts.
     for name in cluster.followers() {
         cluster.sandbox.write(&format!("{name}/clock"), "-7h");

@@ -29,8 +29,6 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(45);
 /// The permitted deviations from a fault-free run.
 #[derive(Debug, Clone)]
 pub(crate) struct Tolerances {
-    /// The studies were submitted to nodes without shuffled partitions and tuned kernels.
-    pub(crate) has_old_rules: bool,
     /// Trials that may have failed.
     pub(crate) failing: BTreeSet<u32>,
     /// The maximum number of unreferenced blobs.
@@ -47,13 +45,7 @@ impl Default for Tolerances {
     fn default() -> Self {
         let failing = BTreeSet::new();
         let garbage_max = GARBAGE_AFTER_KILL;
-        Self {
-            failing,
-            garbage_max,
-            cleanup_timeout: CLEANUP_TIMEOUT,
-            copies: None,
-            has_old_rules: false,
-        }
+        Self { failing, garbage_max, cleanup_timeout: CLEANUP_TIMEOUT, copies: None }
     }
 }
 
@@ -73,9 +65,7 @@ impl Cluster {
     ) -> CheckSummary {
         let baselines: BTreeMap<String, Study> = test_studies
             .iter()
-            .map(|test_study| {
-                (test_study.name.to_owned(), test_study.baseline(tolerances.has_old_rules))
-            })
+            .map(|test_study| (test_study.name.to_owned(), test_study.baseline()))
             .collect();
         // Only the data of an unfinished study gets new replicas, and a study may end before that.
         let gone = self.nodes().iter().filter(|node| !node.has_process()).count() + self.wiped;

@@ -36,6 +36,10 @@ pub(super) fn three_nodes() -> Cluster {
 
 impl Cluster {
     pub(super) fn submit_script(&self, trials: u32, script: &str) {
+        self.submit_script_with(trials, script, &[]);
+    }
+
+    fn submit_script_with(&self, trials: u32, script: &str, flags: &[&str]) {
         let study = format!(
             "study.name = 'script'\nmodel.command = 'sh train.sh {{x}}'\nobjective.metric = 'loss'\n\
              search.sampler = 'random'\nsearch.space.x = {{ low = 0.0, high = 1.0 }}\n\
@@ -43,7 +47,7 @@ impl Cluster {
         );
         self.sandbox.write("project/study.toml", study);
         self.sandbox.write("project/train.sh", format!("{script}\necho loss: $1\n"));
-        self.run_ok(&["submit", "project/study.toml"]);
+        self.run_ok(&[&["submit", "project/study.toml"], flags].concat());
     }
 
     fn await_lines(&self, file: &str, count: usize) -> String {
@@ -102,7 +106,9 @@ fn a_script_that_is_broken_everywhere_ends_its_study_early() {
 #[test]
 fn a_trial_that_is_stuck_on_one_node_is_finished_by_another() {
     let cluster = three_nodes();
-    cluster.submit_script(12, "[ $NODE != node2 ] || sleep 1000; sleep 0.2");
+    // A program that resumes from its latest save gets no backup attempt.
+    let script = "[ $NODE != node2 ] || sleep 1000; sleep 0.2";
+    cluster.submit_script_with(12, script, &["--set", "model.resumes=false"]);
     assert_eq!(cluster.await_phase("script", StudyPhase::Ended, DEADLINE).trials_failed, 0);
     assert_eq!(cluster.workers_of("script"), ["node1", "node3"]);
 }

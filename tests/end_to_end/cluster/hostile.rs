@@ -106,7 +106,8 @@ fn unauthenticated_and_replayed_datagrams_are_rejected_on_every_udp_port() {
         assert!(!output.contains("chitchat"), "{output}");
     }
     let after = infos(&cluster);
-    let names = |nodes: &[NodeInfo]| nodes.iter().map(|n| (n.id, n.boot)).collect::<Vec<_>>();
+    let names =
+        |nodes: &[NodeInfo]| nodes.iter().map(|n| (n.id, n.incarnation_number)).collect::<Vec<_>>();
     assert_eq!(names(&initial), names(&after), "no node joined or left");
     // One log line per source port.
     for node in watched.iter() {

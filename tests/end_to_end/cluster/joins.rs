@@ -35,7 +35,7 @@ fn wiped_voter_rejoins_with_a_new_id_and_votes_again() {
     cluster.start(&victim);
     poll_until("it is back under the new number", DEADLINE, || {
         let back = cluster.state_seen_by(&observer, &victim)?;
-        let same = back.id == new.id && back.boot > new.boot;
+        let same = back.id == new.id && back.incarnation_number > new.incarnation_number;
         ensure(same && back.state == NodeState::Alive, || format!("{back:?}"))
     });
     cluster.finish_and_check(&test_study);

@@ -36,7 +36,7 @@ impl Launch for Loopback {
 /// Below the ephemeral port range, so that a restarted node finds its port free.
 const PORTS: std::ops::Range<u16> = 12_000..31_000;
 
-/// An unused loopback address, reserved against other tests for the life of this process.
+/// An unused loopback address, reserved against other tests until this process exits.
 ///
 /// Nodes use even ports. The process reserves one by listening on the odd port after it, so it stays
 /// reserved while its node is down. `python/tests/servers.py` follows the same rule.

@@ -26,8 +26,7 @@ impl TestStudy {
     pub(crate) fn write(&self, sandbox: &Sandbox) {
         let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples");
         let text = std::fs::read_to_string(examples.join("digits.toml")).unwrap();
-        // Earlier releases run it too, and know no editions.
-        sandbox.write(&format!("{}.toml", self.name), text.replace("edition = 2027\n", ""));
+        sandbox.write(&format!("{}.toml", self.name), text);
         let data = std::fs::read(examples.join("digits/digits.csv.gz")).unwrap();
         sandbox.write("digits/digits.csv.gz", data);
     }
@@ -47,15 +46,13 @@ impl TestStudy {
     }
 
     /// Runs the study in a single process without faults, and returns its final state.
-    pub(crate) fn baseline(&self, has_old_rules: bool) -> Study {
+    pub(crate) fn baseline(&self) -> Study {
         let sandbox = Sandbox::new();
         self.write(&sandbox);
         let arguments = self.arguments();
         let mut all = vec!["run", "--run", "undisturbed", "--quiet"];
         all.extend(arguments.iter().map(String::as_str));
-        all.extend(has_old_rules.then_some("--set=data.shuffle_partitions=false"));
-        let run = sandbox.wallaby(&all);
-        if has_old_rules { run.env("WALLABY_PROTOCOLS", "1-12") } else { run }.finish().expect(0);
+        sandbox.wallaby(&all).finish().expect(0);
         RunRecord::read(&sandbox.path("undisturbed")).study
     }
 }

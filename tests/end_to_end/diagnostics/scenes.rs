@@ -21,7 +21,7 @@ pub(super) const ERROR_CASES: &[ErrorCase] = &[
     edited("A parameter both fixed and searched", |study| {
         study.replace("hidden = [8]", "hidden = [8]\nlearning_rate = 0.01")
     }),
-    edited("A metric that nobody knows", |study| {
+    edited("An unknown metric", |study| {
         study.replace("[budget]", "[objective]\nmetric = \"acuracy\"\n\n[budget]")
     }),
     edited("A metric of another task", |study| {
@@ -96,9 +96,9 @@ pub(super) const ERROR_CASES: &[ErrorCase] = &[
     plain("A folder that is no run", "best examples"),
     ErrorCase {
         title: "A run into a folder of something else",
-        command: "run study.toml --run letters",
+        command: "run study.toml --run notes",
         setup: Setup::Other(|sandbox, command| {
-            sandbox.write("letters/mother.txt", "dear mother");
+            sandbox.write("notes/todo.txt", "not a run");
             Some(call(sandbox, command))
         }),
     },
@@ -123,7 +123,7 @@ pub(super) const ERROR_CASES: &[ErrorCase] = &[
         setup: Setup::Run(|sandbox| sandbox.write("new.csv", "a,b,d\n1,2,3\n")),
     },
     ErrorCase {
-        title: "A row to predict for that is far from all that was learnt",
+        title: "A row to predict for that is far from all training rows",
         command: "predict runs/small-1 --data new.csv",
         setup: Setup::Run(|sandbox| sandbox.write("new.csv", "a,b,c,d\n1,2,1e300,4\n")),
     },

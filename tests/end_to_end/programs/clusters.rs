@@ -99,7 +99,11 @@ fn small_requests_do_not_starve_a_large_one() {
 #[test]
 fn a_draining_node_finishes_a_program_that_cannot_resume() {
     let script = "for n in range(12): time.sleep(0.5); print('loss:', n)";
-    let sandbox = project(COMMAND, &["search.space.x = [1, 2]", "budget.epochs = 12"], script);
+    let sandbox = project(
+        COMMAND,
+        &["search.space.x = [1, 2]", "budget.epochs = 12", "model.resumes = false"],
+        script,
+    );
     let dev = DevCluster::start(&sandbox, "2", "");
     dev.run_ok(&["submit", "study.toml"]);
     eventually(|| dev.json(&["status", "study", "--json"])["units_done"].as_u64() > Some(4));

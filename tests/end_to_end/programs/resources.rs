@@ -70,8 +70,12 @@ fn no_trial_shares_a_gpu_and_only_parking_repeats_epochs() {
             "--set",
             &format!("search.policy={policy}"),
         ]);
-        let warned =
-            run.env("CUDA_VISIBLE_DEVICES", "3,5").finish().expect(0).err.contains("cannot resume");
+        let warned = run
+            .env("CUDA_VISIBLE_DEVICES", "3,5")
+            .finish()
+            .expect(0)
+            .err
+            .contains("the program started over");
         let study = shown(&sandbox, "run");
         let trained = sandbox.read("trained");
         let repeated =

@@ -1,9 +1,11 @@
 //! The folders of a three-node cluster, with a finished, a paused and a deleted study, and its backup.
+//! Starting all nodes from them is the upgrade by stopping.
 
+use super::editions::set_edition;
 use super::{assert_continued, assert_matches_fixture, fixtures, json, succeed, unpack_fixture};
 use crate::cluster::launch::free_address;
 use crate::cluster::waiting::{DEADLINE, poll_until};
-use crate::process::Process;
+use crate::process::{Invocation, Process};
 use crate::sandbox::Sandbox;
 use wallaby_journal::read_journal;
 
@@ -23,9 +25,54 @@ fn cluster(fixture: &str) -> Sandbox {
     sandbox
 }
 
-fn start(sandbox: &Sandbox, node: u32, extra: &[&str]) -> Process {
-    let config = format!("cluster/node{node}/node.toml");
-    sandbox.wallaby(&[&["node", "--config", &config], extra].concat()).start()
+fn node(sandbox: &Sandbox, number: u32, extra: &[&str]) -> Invocation {
+    let config = format!("cluster/node{number}/node.toml");
+    sandbox.wallaby(&[&["node", "--config", &config], extra].concat())
+}
+
+fn start(sandbox: &Sandbox, number: u32, extra: &[&str]) -> Process {
+    node(sandbox, number, extra).start()
+}
+
+/// Runs a command as the owner of the stored studies.
+#[track_caller]
+fn operate(sandbox: &Sandbox, line: &str) -> String {
+    let words: Vec<&str> = line.split(' ').chain(["--cluster", "cluster"]).collect();
+    sandbox.wallaby(&words).env("USER", "operator").finish().expect(0).out
+}
+
+/// After a restore a study pauses until its former holders have timed out.
+fn await_end(sandbox: &Sandbox, study: &str) {
+    poll_until("the end of the study", DEADLINE, || {
+        let waited = sandbox.wallaby(&["wait", study, "--cluster", "cluster"]).finish();
+        (waited.code() == Some(0)).ok_or(waited.err)
+    });
+}
+
+/// Asserts that a study has the results of `expected/NAME`, unless it moved to another numerics class.
+fn assert_has_results_of(sandbox: &Sandbox, study: &str, name: &str) {
+    if operate(sandbox, &format!("show {study}")).matches(" from unit ").count() < 2 {
+        let expected = sandbox.read(&format!("expected/{name}/hashes"));
+        assert_eq!(operate(sandbox, &format!("hashes {study}")), expected, "{study}");
+    }
+}
+
+/// The studies of release 0.6 are found with and without the edition, and end as they did there.
+fn assert_continues_as_release_0_6(sandbox: &Sandbox) {
+    assert_has_results_of(sandbox, "paused", "finished");
+    assert_matches_fixture(sandbox, "table-2027", "table-2027 --cluster cluster");
+    operate(sandbox, "resume table-2027");
+    await_end(sandbox, "table-2027");
+    assert_has_results_of(sandbox, "table-2027", "table-2027-1");
+    let studies = || json(&operate(sandbox, "status --json")).as_array().unwrap().len();
+    let before = studies();
+    for has_line in [false, true] {
+        for (file, name) in [("network", "paused"), ("table-2027", "table-2027")] {
+            set_edition(sandbox, file, has_line);
+            operate(sandbox, &format!("submit {file}.json --name {name}"));
+        }
+    }
+    assert_eq!(studies(), before);
 }
 
 /// Waits until `count` nodes are alive and there is a leader.
@@ -39,13 +86,10 @@ fn await_nodes(sandbox: &Sandbox, count: usize) {
 }
 
 fn assert_cluster_is_intact(sandbox: &Sandbox, format: u16) {
-    let run_ok = |line: &str| {
-        let words: Vec<&str> = line.split(' ').chain(["--cluster", "cluster"]).collect();
-        sandbox.wallaby(&words).env("USER", "operator").finish().expect(0).out
-    };
+    let run_ok = |line: &str| operate(sandbox, line);
     assert_matches_fixture(sandbox, "finished", "finished --cluster cluster");
     assert_matches_fixture(sandbox, "paused", "paused --cluster cluster");
-    // Fixtures from release 0.3 on also have these.
+    // The fixtures of releases 0.3 to 0.5 also have these.
     if sandbox.path("expected/auto").exists() {
         for name in ["auto", "dynamic", "lag"] {
             assert_matches_fixture(sandbox, name, &format!("{name} --cluster cluster"));
@@ -65,17 +109,18 @@ fn assert_cluster_is_intact(sandbox: &Sandbox, format: u16) {
                 .lines()
                 .any(|line| line.contains("reader") && line.contains("viewer"))
         );
+    }
+    if format > 2 {
         run_ok("submit network.json --name finished");
     }
     run_ok("resume paused");
     run_ok("extend finished --trials +1");
     for (name, trials) in [("paused", 6), ("finished", 7)] {
-        // After a restore a study pauses until its former holders have timed out.
-        poll_until("the end of the study", DEADLINE, || {
-            let waited = sandbox.wallaby(&["wait", name, "--cluster", "cluster"]).finish();
-            (waited.code() == Some(0)).ok_or(waited.err)
-        });
+        await_end(sandbox, name);
         assert_continued(sandbox, name, &format!("{name} --cluster cluster"), trials);
+    }
+    if format == 11 {
+        assert_continues_as_release_0_6(sandbox);
     }
 }
 
@@ -83,11 +128,36 @@ fn assert_cluster_is_intact(sandbox: &Sandbox, format: u16) {
 fn a_cluster_of_every_format_starts_from_its_folders() {
     for (fixture, format) in fixtures() {
         let sandbox = cluster(&fixture);
-        let _nodes = [1, 2, 3].map(|node| start(&sandbox, node, &["--rejoin"]));
+        let _nodes = [1, 2, 3].map(|number| start(&sandbox, number, &["--rejoin"]));
         await_nodes(&sandbox, 3);
         assert_cluster_is_intact(&sandbox, format);
         assert_eq!(sandbox.path("cluster/node1/data/format-1/journal.redb").exists(), format == 1);
     }
+}
+
+#[test]
+fn a_converted_study_waits_for_the_last_node_of_release_0_6() {
+    let sandbox = cluster("release-0.4");
+    let _upgraded = [1, 2].map(|number| start(&sandbox, number, &["--rejoin"]));
+    let outdated = node(&sandbox, 3, &["--rejoin"]).env("WALLABY_PROTOCOLS", "14-14").start();
+    await_nodes(&sandbox, 3);
+    let units = || json(&operate(&sandbox, "status paused --json"))["units_done"].clone();
+    let before = units();
+    operate(&sandbox, "resume paused");
+    // With the lowest priority, this study could not end before a runnable one has had a slot.
+    operate(&sandbox, "submit network.json --name new --priority 1");
+    await_end(&sandbox, "new");
+    poll_until("the status says why the study waits", DEADLINE, || {
+        let status = operate(&sandbox, "status paused");
+        status.contains("continues once every node is upgraded").ok_or(status)
+    });
+    assert_eq!(units(), before);
+
+    outdated.kill();
+    let _upgraded_last = start(&sandbox, 3, &["--rejoin"]);
+    await_end(&sandbox, "paused");
+    assert_continued(&sandbox, "paused", "paused --cluster cluster", 6);
+    super::assert_replays_in_part(&sandbox, "paused --cluster cluster");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Run folders of every format: `NAME-1` finished, `NAME-2` was killed halfway.
 
 use super::{
-    FORMATS, assert_continued, assert_matches_fixture, json, succeed, unpack, unpack_fixture,
+    FORMATS, assert_continued, assert_matches_fixture, assert_replays_in_part,
+    assert_replays_whole, json, succeed, unpack, unpack_fixture, upgrades,
 };
 use crate::raw_data::python_with;
 use crate::sandbox::Sandbox;
@@ -22,23 +23,90 @@ fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
     assert_matches_fixture(sandbox, &finished, &path(&finished));
 
     let resume = match format {
-        1 => format!("resume runs/{killed}"),
+        1 | 2 => format!("resume runs/{killed}"),
         _ => format!("run {study}.json"),
     };
     let is_same_class = !succeed(sandbox, &resume).err.contains("numerics class changes");
     assert_continued(sandbox, &killed, &path(&killed), trials);
-    if format == 9 && ["function", "hopping"].contains(&study) {
-        // The folder of a function that hops is stored in other bytes now.
-        let files = |run: &str| sandbox.read(&format!("runs/{run}/metrics.csv"));
-        assert_eq!(files(&killed), files(&finished), "{study}");
-        succeed(sandbox, &format!("verify runs/{killed}"));
-    } else if is_same_class || ["function", "dynamic", "lag"].contains(&study) {
+    let is_converted = upgrades(sandbox, &path(&killed)) > 0;
+    if is_converted {
+        assert!(format < 11, "{study} has the rules of release 0.6");
+        assert_replays_in_part(sandbox, &path(&killed));
+    } else if is_same_class || ["function", "dynamic", "lag", "hopping"].contains(&study) {
         assert_eq!(sandbox.hashes(&path(&killed)), sandbox.hashes(&path(&finished)), "{study}");
-        succeed(sandbox, &format!("verify runs/{killed}"));
+        assert_replays_whole(sandbox, &path(&killed));
     }
     if study != "grid" {
         succeed(sandbox, &format!("extend runs/{finished} --trials +2"));
         assert_continued(sandbox, &finished, &path(&finished), trials + 2);
+        assert_eq!(upgrades(sandbox, &path(&finished)), usize::from(is_converted), "{study}");
+    }
+}
+
+#[test]
+fn verify_replays_only_what_a_converted_study_has_done_since_its_upgrade() {
+    for (fixture, run, new_trial) in [
+        ("release-0.3", "runs/network-1", "trial 7: 9 units, every bit equal"),
+        ("release-0.5", "runs/function-1", "trial 7: 3 units, every bit equal"),
+    ] {
+        let sandbox = unpack_fixture(fixture);
+        assert_replays_in_part(&sandbox, run);
+        assert_eq!(upgrades(&sandbox, run), 0, "reading appends nothing");
+        for _ in 0..2 {
+            succeed(&sandbox, &format!("extend {run} --trials +1"));
+            assert_eq!(upgrades(&sandbox, run), 1);
+        }
+        let replayed = assert_replays_in_part(&sandbox, run);
+        assert!(replayed.contains(new_trial) && replayed.contains("each follows"), "{replayed}");
+    }
+}
+
+/// Compares what the commands give with the files that the release left in the run's folder.
+fn assert_has_its_curves_logs_and_files(sandbox: &Sandbox, run: &str) {
+    sandbox.copy(run, "original");
+    let original = |name: &str| std::fs::read(sandbox.path("original").join(name)).ok();
+    let exported = |name: &str| std::fs::read(sandbox.path("out").join(name)).ok();
+    std::fs::create_dir(sandbox.path("out")).unwrap();
+    succeed(sandbox, &format!("show {run}"));
+    if let Some(curves) = original("curves.csv") {
+        // Resuming a finished run writes its tables again.
+        let path = sandbox.path(run).join("curves.csv");
+        std::fs::remove_file(&path).unwrap();
+        succeed(sandbox, &format!("resume {run}"));
+        assert!(std::fs::read(path).unwrap() == curves, "{run}");
+    }
+    for name in sandbox.list("original/logs").iter().take(2) {
+        let trial = name.trim_start_matches("trial-").trim_end_matches(".txt");
+        let log = succeed(sandbox, &format!("logs {run} {trial}")).out;
+        assert_eq!(log, sandbox.read(&format!("original/logs/{name}")), "{run}");
+    }
+    let best = &json(&succeed(sandbox, &format!("best {run} --json")).out)["trial"];
+    if let Some(weights) = original("best/model.safetensors") {
+        succeed(sandbox, &format!("weights {run} {best} --stored --out out/weights"));
+        assert!(exported("weights") == Some(weights), "{run}");
+    }
+    let files = sandbox.list("original/best/files");
+    if !files.is_empty() {
+        succeed(sandbox, &format!("weights {run} {best} --stored --files out/files"));
+        assert_eq!(sandbox.list("out/files"), files, "{run}");
+    }
+    for name in files {
+        assert_eq!(exported(&format!("files/{name}")), original(&format!("best/files/{name}")));
+    }
+    for folder in ["original", "out"] {
+        std::fs::remove_dir_all(sandbox.path(folder)).unwrap();
+    }
+}
+
+#[test]
+fn finished_runs_of_every_release_have_their_curves_logs_and_files() {
+    for (fixture, _) in super::fixtures() {
+        let sandbox = unpack_fixture(&fixture);
+        let is_recorded = |run: &&String| sandbox.path(format!("expected/{run}")).exists();
+        for run in sandbox.list("runs").iter().filter(|run| run.ends_with("-1")).filter(is_recorded)
+        {
+            assert_has_its_curves_logs_and_files(&sandbox, &format!("runs/{run}"));
+        }
     }
 }
 
@@ -65,17 +133,22 @@ fn transform_version_3_and_least_squares_are_read_resumed_and_extended() {
 
 #[test]
 fn every_run_of_release_0_3_is_read_resumed_and_extended() {
-    every_run_continues("release-0.3");
+    every_run_continues("release-0.3", 3);
 }
 
 #[test]
 fn every_run_of_release_0_4_is_read_resumed_and_extended() {
-    every_run_continues("release-0.4");
+    every_run_continues("release-0.4", 6);
 }
 
 #[test]
 fn every_run_of_release_0_5_is_read_resumed_and_extended() {
-    every_run_continues("release-0.5");
+    every_run_continues("release-0.5", 10);
+}
+
+#[test]
+fn every_run_of_release_0_6_is_read_and_continues_with_the_same_results() {
+    every_run_continues("release-0.6", 11);
 }
 
 #[test]
@@ -86,6 +159,7 @@ fn a_hopping_function_of_release_0_5_is_read_resumed_and_extended() {
 #[test]
 fn a_hopping_function_with_visits_is_read_resumed_and_extended() {
     continues(&unpack_fixture("format-11"), 11, "visits", 6);
+    continues(&unpack_fixture("release-0.6"), 11, "hopping", 6);
 }
 
 #[test]
@@ -96,6 +170,11 @@ fn a_killed_command_of_release_0_4_resumes_from_its_checkpoint_folder() {
 #[test]
 fn a_killed_command_of_release_0_5_resumes_from_its_checkpoint_folder() {
     resumes_from_its_checkpoint_folder("release-0.5");
+}
+
+#[test]
+fn a_killed_command_of_release_0_6_resumes_from_its_checkpoint_folder() {
+    resumes_from_its_checkpoint_folder("release-0.6");
 }
 
 fn resumes_from_its_checkpoint_folder(fixture: &str) {
@@ -119,7 +198,7 @@ fn the_newest_format_has_a_fixture() {
 }
 
 #[test]
-fn runs_of_format_10_are_read_and_resumed_with_the_same_decisions() {
+fn runs_of_format_10_are_read_resumed_and_extended() {
     let sandbox = unpack(10);
     for study in ["mlp", "resnet", "cnn", "recurrent", "transformer"] {
         assert!(record_formats(&sandbox, &format!("runs/{study}-1")).contains(&10));
@@ -128,7 +207,7 @@ fn runs_of_format_10_are_read_and_resumed_with_the_same_decisions() {
 }
 
 #[test]
-fn runs_of_format_9_are_read_and_resumed_with_the_same_decisions() {
+fn runs_of_format_9_are_read_resumed_and_extended() {
     let sandbox = unpack(9);
     for study in ["function", "line"] {
         assert!(record_formats(&sandbox, &format!("runs/{study}-1")).contains(&9));
@@ -137,12 +216,12 @@ fn runs_of_format_9_are_read_and_resumed_with_the_same_decisions() {
 }
 
 #[test]
-fn runs_of_format_8_are_read_and_resumed_with_the_same_decisions() {
+fn runs_of_format_8_are_read_resumed_and_extended() {
     let sandbox = unpack(8);
     assert_matches_fixture(&sandbox, "timed-1", "runs/timed-1");
     for run in ["runs/auto-1", "runs/timed-1"] {
         assert!(record_formats(&sandbox, run).contains(&8));
-        succeed(&sandbox, &format!("verify {run}"));
+        assert_replays_in_part(&sandbox, run);
     }
     continues(&sandbox, 8, "auto", 14);
 }
@@ -157,20 +236,20 @@ fn a_killed_command_of_format_7_resumes_from_its_snapshot() {
     }
     succeed(&sandbox, "run steps.json");
     assert_eq!(sandbox.read("trained.log"), "8\n9\n10\n11\n12\n");
-    assert_eq!(sandbox.hashes("runs/steps-2"), sandbox.hashes("runs/steps-1"));
-    succeed(&sandbox, "verify runs/steps-2");
+    assert_eq!(sandbox.read("runs/steps-2/metrics.csv"), sandbox.read("runs/steps-1/metrics.csv"));
+    assert_replays_in_part(&sandbox, "runs/steps-2");
 }
 
-fn every_run_continues(fixture: &str) {
+fn every_run_continues(fixture: &str, format: u16) {
     let sandbox = || unpack_fixture(fixture);
     for study in ["network", "trees", "function"] {
-        continues(&sandbox(), 3, study, 6);
+        continues(&sandbox(), format, study, 6);
     }
     for study in ["auto", "dynamic", "lag"] {
-        continues(&sandbox(), 3, study, 14);
+        continues(&sandbox(), format, study, 14);
     }
     if python_with("numpy").is_some() {
-        continues(&sandbox(), 3, "class", 6);
+        continues(&sandbox(), format, "class", 6);
     }
 }
 
@@ -242,35 +321,33 @@ fn record_formats(sandbox: &Sandbox, run: &str) -> BTreeSet<u16> {
 }
 
 #[test]
-fn only_a_revised_run_has_records_of_format_4() {
-    let sandbox = unpack(4);
-    let run = ["run", "study.toml", "--run=new", "--set=data.shuffle_partitions=false"];
-    // Without the tuned kernels, which need format 10.
-    sandbox.wallaby(&run).env("WALLABY_PROTOCOLS", "1-12").finish().expect(0);
-    assert_eq!(record_formats(&sandbox, "new"), [3].into());
-    assert_eq!(record_formats(&sandbox, "runs/revised-1"), [3, 4].into());
+fn a_new_run_has_only_records_of_the_newest_format() {
+    let sandbox = Sandbox::new();
+    sandbox.run("new", &[]);
+    assert_eq!(record_formats(&sandbox, "new"), [FORMAT].into());
 }
 
 #[test]
-fn runs_of_format_6_are_read_and_resumed_with_the_same_decisions() {
+fn runs_of_format_6_are_read_resumed_and_extended() {
     let sandbox = unpack(6);
     for study in ["auto", "hyperband"] {
         assert_eq!(record_formats(&sandbox, &format!("runs/{study}-1")), [3, 6].into());
-        succeed(&sandbox, &format!("verify runs/{study}-1"));
+        assert_replays_in_part(&sandbox, &format!("runs/{study}-1"));
         continues(&sandbox, 6, study, 14);
     }
     for run in ["steered-1", "front-1"] {
         assert_matches_fixture(&sandbox, run, &format!("runs/{run}"));
-        succeed(&sandbox, &format!("verify runs/{run}"));
+        assert_replays_in_part(&sandbox, &format!("runs/{run}"));
     }
 }
 
 #[test]
 fn revised_runs_are_read_verified_and_revised_again() {
     let sandbox = unpack(4);
+    assert_eq!(record_formats(&sandbox, "runs/revised-1"), [3, 4].into());
     for run in ["revised-1", "snapshot-1"] {
         assert_matches_fixture(&sandbox, run, &format!("runs/{run}"));
-        succeed(&sandbox, &format!("verify runs/{run}"));
+        assert_replays_in_part(&sandbox, &format!("runs/{run}"));
     }
     sandbox.write("train.sh", "echo \"loss: 0.0$1\"\n");
     succeed(&sandbox, "run revised.json --accept-changes --set search.space.x=[1,2,3,4,5]");

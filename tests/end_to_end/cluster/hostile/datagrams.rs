@@ -62,7 +62,7 @@ fn replay_captured(cluster: &Cluster, secret: &Secret) {
     let runtime = Runtime::new().unwrap();
     let _member = runtime.block_on(Gossip::start(GossipArgs {
         name: "recorded".to_owned(),
-        boot: 1,
+        incarnation_number: 1,
         listen: free_address(),
         advertise: "127.0.0.1:0".to_owned(),
         seeds: vec![seed.local_addr().unwrap().to_string()],

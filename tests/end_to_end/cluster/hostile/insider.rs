@@ -103,7 +103,7 @@ impl Insider {
     /// Sends undecodable messages over a valid session.
     #[track_caller]
     pub(super) fn send_undecodable_messages(&self, to: &NodeInfo, count: usize) {
-        let session = format!("{}#{}", to.name, to.boot);
+        let session = format!("{}#{}", to.name, to.incarnation_number);
         self.sessions.connect(session.clone(), to.api.clone());
         for number in 0..count {
             let bytes = match number % 4 {

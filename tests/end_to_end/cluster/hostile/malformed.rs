@@ -175,9 +175,9 @@ pub(super) fn bad_studies(wire: &RawClient, node: SocketAddr) {
     for mutate in mutations {
         let mut creation = creation();
         mutate(&mut creation);
-        assert_rejected(wire, node, line, &encode(&creation, Format::V3), &[400]);
+        assert_rejected(wire, node, line, &encode(&creation, Format::V12), &[400]);
     }
-    let unknown_data = encode(&creation(), Format::V2);
+    let unknown_data = encode(&creation(), Format::V11);
     assert_rejected(wire, node, line, &unknown_data, &[409]);
     assert_rejected(wire, node, "POST /v1/studies?name=a%2Fb", &unknown_data, &[400]);
     assert_rejected(wire, node, "POST /v1/studies?priority=0", &unknown_data, &[400]);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::Runtime;
 use tokio_rustls::client::TlsStream;
+use wallaby_links::protocol::Protocols;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;
 
@@ -80,7 +81,8 @@ impl RawClient {
         headers: &[&str],
         body: &[u8],
     ) -> RawResponse {
-        let common = ["host: node", "wallaby-protocol: 1", "connection: close"];
+        let protocol = format!("wallaby-protocol: {}", Protocols::SUPPORTED.newest);
+        let common = ["host: node", protocol.as_str(), "connection: close"];
         let headers = common.iter().chain(headers).map(|header| format!("{header}\r\n"));
         let head = format!("{line} HTTP/1.1\r\n{}\r\n", headers.collect::<String>());
         self.raw(node, &[head.as_bytes(), body])

@@ -1,4 +1,4 @@
-//! A rolling upgrade from the binary of an earlier release, which `.ci/full upgrade` builds.
+//! A rolling upgrade from the binary of release 0.6, which `.ci/full upgrade` builds.
 
 use crate::cluster::harness::{Cluster, ClusterLayout};
 use crate::cluster::launch::{Launch, Loopback};
@@ -38,10 +38,10 @@ for epoch in range(1, 4):
 ";
 
 /// The old release's default sampler and `auto` must make the same decisions under a new leader.
-const PRUNED_STUDY: &str = "study.name = 'pruned'
+const PRUNED_STUDY: &str = "edition = 2027
+study.name = 'pruned'
 objective.metric = 'loss'
 model.command = 'python3 resuming.py {x}'
-model.resumes = true
 search.space.x = { low = 0.0, high = 1.0 }
 search.policy = 'auto'
 budget.trials = 90
@@ -58,12 +58,11 @@ for epoch in range(int(done) + 1, 10):
     wallaby.report(loss=loss, epoch=epoch)
 ";
 
-const EDITION_STUDY: &str = "edition = 2027
-study.name = 'edition'
-objective.metric = 'loss'
+/// It leaves everything to today's defaults, whichever release leads the cluster.
+const NEW_STUDY: &str = "objective.metric = 'loss'
 model.command = 'python3 resuming.py {x}'
 search.space.x = { low = 0.0, high = 1.0 }
-budget.trials = 6
+budget.trainings = 3
 ";
 
 /// Starts the old binary on the nodes that have not been upgraded.
@@ -97,7 +96,7 @@ fn start_old(old: &Path, faults: &'static str) -> (Cluster, Rc<[Cell<bool>; 3]>)
     cluster.sandbox.write("code/study.toml", SCRIPT_STUDY);
     cluster.sandbox.write("code/train.py", SCRIPT);
     cluster.sandbox.write("code/pruned.toml", PRUNED_STUDY);
-    cluster.sandbox.write("code/edition.toml", EDITION_STUDY);
+    cluster.sandbox.write("code/new.toml", NEW_STUDY);
     cluster.sandbox.write("code/resuming.py", RESUMING_SCRIPT);
     let table = TABLE.arguments();
     let table: Vec<_> = table.iter().map(String::as_str).collect();
@@ -137,7 +136,7 @@ fn final_hashes(cluster: &Cluster) -> [String; 3] {
 }
 
 #[test]
-#[ignore = "needs the binary of an earlier release in WALLABY_OLD_PROGRAM: run `.ci/full upgrade`"]
+#[ignore = "needs the binary of release 0.6 in WALLABY_OLD_PROGRAM: run `.ci/full upgrade`"]
 fn a_rolling_upgrade_with_a_kill_changes_no_result() {
     let old = PathBuf::from(std::env::var_os("WALLABY_OLD_PROGRAM").expect("WALLABY_OLD_PROGRAM"));
     let expected = final_hashes(&start_old(&old, "").0);
@@ -149,7 +148,6 @@ fn a_rolling_upgrade_with_a_kill_changes_no_result() {
     let followers = cluster.followers();
     let leader = cluster.leader();
     for name in [&followers[0], &leader, &followers[1]] {
-        cluster.wallaby(&["submit", "code/edition.toml"]).finish().expect_stderr("on every node");
         if *name == leader {
             cluster.kill(name);
         } else {
@@ -160,6 +158,7 @@ fn a_rolling_upgrade_with_a_kill_changes_no_result() {
         cluster.start(name);
         cluster.await_ready();
         await_work_on(&cluster, name);
+        cluster.run_ok(&["submit", "code/new.toml", "--name", &format!("after-{name}")]);
     }
 
     let nodes = cluster.seen_by(NODES[0]).unwrap();
@@ -167,7 +166,10 @@ fn a_rolling_upgrade_with_a_kill_changes_no_result() {
     assert_eq!(final_hashes(&cluster), expected);
     assert_eq!(STUDIES.map(|study| run_old(&cluster, &old, &["hashes", study])), expected);
 
-    cluster.run_ok(&["submit", "code/edition.toml"]);
-    cluster.await_phase("edition", StudyPhase::Ended, END_TIMEOUT);
-    assert_eq!(cluster.study("edition").unwrap().trials_failed, 0);
+    let new_hashes = NODES.map(|node| {
+        let study = format!("after-{node}");
+        assert_eq!(cluster.await_phase(&study, StudyPhase::Ended, END_TIMEOUT).trials_failed, 0);
+        cluster.run_ok(&["hashes", &study])
+    });
+    assert!(new_hashes.iter().all(|hashes| *hashes == new_hashes[0]), "{new_hashes:#?}");
 }

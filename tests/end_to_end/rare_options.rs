@@ -1,4 +1,4 @@
-//! Keys and commands of the first release keep their meaning.
+//! Documented keys and flags that no other test uses.
 
 use crate::sandbox::Sandbox;
 use serde_json::Value as Json;
@@ -27,8 +27,8 @@ fn standardize_is_scaling_and_folder_is_the_base_of_the_path() {
 }
 
 #[test]
-fn simulate_takes_cluster_and_seed() {
-    let arguments = ["simulate", "--cluster", "--seeds", "2", "--seed", "5"];
+fn simulate_takes_cluster_and_first_seed() {
+    let arguments = ["simulate", "--cluster", "--seeds", "2", "--first-seed", "5"];
     assert!(Sandbox::new().wallaby(&arguments).finish().expect(0).out.starts_with("2 clusters"));
 }
 
