@@ -39,7 +39,7 @@ pub struct Notation {
     pub dates: Vec<String>,
     /// The configured formats alone, which override inference.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub stated_dates: Vec<String>,
+    pub(crate) stated_dates: Vec<String>,
     /// The delimiter of the training file, if its numbers revealed their decimal mark. `None` for
     /// the usual case of commas with decimal points.
     #[serde(default, skip_serializing_if = "Option::is_none")]

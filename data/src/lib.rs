@@ -49,7 +49,6 @@ pub use readers::delimited::formula;
 pub use readers::images::codec::Tone;
 pub use rows::ImageSize;
 pub use source::Source;
-#[doc(hidden)]
 pub use source::download::cache_folder;
 pub use source::encoding::is_encoding;
 pub use source::files::Files;
@@ -57,6 +56,5 @@ pub use source::format::Format;
 pub use spec::{ColumnKind, DataSpec, Holdout, ScalingKind, TaskKind};
 pub use transform::Transform;
 pub use transform::scaling;
-pub use transform::target_scaling;
 pub use transform::target_scaling::TargetScaling;
 pub use unlabelled::{KnownTargets, ParseOverrides, Unlabelled};

@@ -10,7 +10,7 @@ mod visits;
 pub use arrange::Arranged;
 pub use hashes::hash;
 pub use listing::{Listing, find_object, is_allowed, list};
-pub use pattern::{SHARDS_MAX, full_name, natural_order, unmatched};
+pub use pattern::{full_name, natural_order, unmatched};
 pub use visits::{Placed, Visits, plan_visits, source_of};
 
 use crate::source::download::{CachedDownload, S3, cache_folder};

@@ -2,11 +2,9 @@
 
 use crate::cell::Notation;
 use crate::column_ref::ColumnRef;
-use crate::problem::Problem;
 use crate::source::Source;
 use crate::source::files::Files;
 use crate::source::format::Format;
-use crate::transform::Transform;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -61,7 +59,6 @@ pub struct DataSpec {
     /// Seeds the split.
     pub seed: [u8; 32],
     /// Columns that a stored study has not read as categorical, whatever their file declares.
-    #[doc(hidden)]
     pub not_categorical: Vec<String>,
 }
 

@@ -22,7 +22,8 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let study = Study::new(creation);
     let mut engine = Engine::new(study, Seq(1), Term(1), Digest::of(b"numerics"), Timestamp(1));
     let offer = Offer { slots: 2, partitions, validation: true };
-    engine.handle(Timestamp(2), Event::NodeJoined { node: NodeId(1), boot: 1, offer });
+    engine
+        .handle(Timestamp(2), Event::NodeJoined { node: NodeId(1), incarnation_number: 1, offer });
     for step in 3..40 {
         while let Some(command) = engine.poll() {
             let event = match command {

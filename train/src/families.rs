@@ -2,7 +2,7 @@
 
 pub(crate) mod cnn;
 pub(crate) mod linear;
-pub mod mlp;
+pub(crate) mod mlp;
 pub(crate) mod recurrent;
 pub(crate) mod resnet;
 pub(crate) mod sequence;

@@ -16,11 +16,11 @@ const MAGIC: &[u8] = b"wallaby folds 1\n";
 
 /// A family that is trained and validated once for each fold of the study's only partition.
 #[derive(Clone, Copy)]
-pub struct Folded<'a> {
+pub(crate) struct Folded<'a> {
     /// The family that each fold trains.
-    pub family: &'a dyn Family,
+    pub(crate) family: &'a dyn Family,
     /// The rows of each fold.
-    pub folds: &'a Folds,
+    pub(crate) folds: &'a Folds,
 }
 
 /// The per-fold models in a checkpoint.

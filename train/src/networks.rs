@@ -1,10 +1,10 @@
 //! What all neural networks share: the traits, the input layer, and seeded initialisation.
 
-pub mod activation;
-pub mod batch;
-pub mod initial;
-pub mod input_layer;
-pub mod mode;
-pub mod network;
-pub mod neural;
+pub(crate) mod activation;
+pub(crate) mod batch;
+pub(crate) mod initial;
+pub(crate) mod input_layer;
+pub(crate) mod mode;
+pub(crate) mod network;
+pub(crate) mod neural;
 pub(crate) mod weights;

@@ -20,24 +20,13 @@ pub use wallaby_programs::template::quoted;
 pub(crate) use wallaby_programs::{Checkpoints, Error};
 pub use wallaby_programs::{FOLDER, Hosting, is_about_program, is_inside};
 use wallaby_programs::{Job, trial};
-pub use workers::{Workers, described, described_with};
+pub(crate) use workers::Workers;
+pub use workers::{described, described_with};
 
 /// A family whose trials are processes.
 #[derive(Debug)]
-pub struct Program {
+pub(crate) struct Program {
     pub(crate) kind: ProgramKind,
-}
-
-impl Program {
-    /// The family `command`.
-    pub fn command() -> Self {
-        Self { kind: ProgramKind::Command }
-    }
-
-    /// The family `function`.
-    pub fn function() -> Self {
-        Self { kind: ProgramKind::Function }
-    }
 }
 
 fn with_job<T>(

@@ -67,7 +67,6 @@ impl Registry {
     }
 
     /// The kind of user code, unless a user's family has taken the place of the built-in one.
-    #[doc(hidden)]
     pub fn built_in_program(&self, workload: Workload) -> Option<ProgramKind> {
         let kind = workload.program_kind()?;
         self.get(kind.family())?.is_built_in_program().then_some(kind)
@@ -75,7 +74,6 @@ impl Registry {
 
     /// Whether the study starts user code. A stored study may not say so for a user's own family, so
     /// the specification alone cannot tell.
-    #[doc(hidden)]
     pub fn runs_user_code(&self, spec: &Spec) -> bool {
         let mut families = spec.models.families().filter_map(|name| self.get(name));
         spec.workload().is_user_code() || families.any(|family| family.program().is_some())
@@ -198,14 +196,14 @@ mod tests {
         assert_eq!(Registry::built_in().built_in_program(workload), Some(ProgramKind::Class));
 
         let mut registry = Registry::built_in().without_programs();
-        registry.register(Arc::new(Wrapper("python", Workers::python()))).unwrap();
+        registry.register(Arc::new(Wrapper("python", Workers::of(ProgramKind::Class)))).unwrap();
         assert_eq!(registry.built_in_program(workload), None);
     }
 
     #[test]
     fn a_format_2_study_of_a_users_program_family_runs_user_code() {
         let mut registry = Registry::built_in();
-        registry.register(Arc::new(Wrapper("own", Workers::python()))).unwrap();
+        registry.register(Arc::new(Wrapper("own", Workers::of(ProgramKind::Class)))).unwrap();
         for (family, expected) in [("own", true), ("mlp", false)] {
             let models = Models(vec![Config::from([(FAMILY.to_owned(), family.into())])]);
             let spec = Spec { models, ..Spec::new("a", Space::default(), 1, 1) };

@@ -50,7 +50,7 @@ pub struct Header {
 
 impl Header {
     /// Whether the program had reported or saved anything.
-    pub fn has_progress(&self) -> bool {
+    pub(crate) fn has_progress(&self) -> bool {
         self.reports > 0 || self.occasion.is_some()
     }
 

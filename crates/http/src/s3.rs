@@ -18,11 +18,7 @@ use settings::Settings;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 use ureq::http::request::Parts;
-
-/// How long a presigned URL lasts.
-const URL_VALIDITY: Duration = Duration::from_secs(3600);
 
 /// The buckets that turned out to be in another region than the configured one.
 static REGIONS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
@@ -99,8 +95,8 @@ impl<'a> Bucket<'a> {
         format!("{base}/{}{query}", path.join("/"))
     }
 
-    /// Signs a request in its headers, or in its URL if a validity is given.
-    fn sign(&self, url: &str, validity: Option<Duration>) -> io::Result<Parts> {
+    /// Signs a request in its headers.
+    fn sign(&self, url: &str) -> io::Result<Parts> {
         let request = ureq::http::Request::builder()
             .method(self.method)
             .uri(url)
@@ -110,7 +106,7 @@ impl<'a> Bucket<'a> {
         if let Some(credential) = &self.settings.credential {
             let signer = RequestSigner::new("s3", &self.settings.region);
             let signer = Signer::new(platform::context(), DefaultCredentialProvider::new(), signer);
-            block_on(signer.sign_with_credential(&mut head, credential, validity))
+            block_on(signer.sign_with_credential(&mut head, credential, None))
                 .map_err(io::Error::other)?;
         }
         Ok(head)
@@ -119,7 +115,7 @@ impl<'a> Bucket<'a> {
     /// Each attempt is signed again. A signature in headers tolerates a clock that is 15 minutes off.
     fn send(&self, url: &str, headers: &[(&str, String)]) -> Result<Response, Error> {
         retried(|| {
-            let signed = self.sign(url, None).map_err(|e| ureq::Error::BadUri(e.to_string()))?;
+            let signed = self.sign(url).map_err(|e| ureq::Error::BadUri(e.to_string()))?;
             let mut headers = headers.to_vec();
             for (name, value) in signed.headers.iter().filter(|(name, _)| *name != "host") {
                 headers.push((name.as_str(), String::from_utf8_lossy(value.as_bytes()).into()));
@@ -205,15 +201,6 @@ pub fn is_name(name: &str) -> bool {
     let is_allowed =
         |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
     !name.is_empty() && name.chars().all(is_allowed)
-}
-
-/// A presigned URL that gets an object. Unlike [`get`], it does not find the bucket's region.
-///
-/// # Errors
-/// The configuration or the credentials cannot be read.
-pub fn object_url(bucket: &str, key: &str) -> io::Result<String> {
-    let bucket = Bucket::new(bucket)?;
-    Ok(bucket.sign(&bucket.url(key, ""), Some(URL_VALIDITY))?.uri.to_string())
 }
 
 /// Requests an object. The response is a success, "not modified", or "range not satisfiable".

@@ -309,15 +309,14 @@ impl Pair<'_> {
 
     /// If it is the metric `name`: whether it is spelled out, and the words that qualify it further.
     /// `val Acc` also matches the second value of `val Loss: 0.2 Acc: 0.9`.
-    pub(super) fn matches(&self, name: &str, ignore_case: bool) -> Option<(bool, Vec<String>)> {
+    pub(super) fn matches(&self, name: &str) -> Option<(bool, Vec<String>)> {
         let ends_with = |name: &str| {
             let Some((front, end)) =
                 self.before.split_at_checked(self.before.len().saturating_sub(name.len()))
             else {
                 return false;
             };
-            (end == name || ignore_case && end.eq_ignore_ascii_case(name))
-                && !front.ends_with(is_name_part)
+            end.eq_ignore_ascii_case(name) && !front.ends_with(is_name_part)
         };
         let is_literal = ends_with(name);
         let (front, tail) = if is_literal {
@@ -342,13 +341,6 @@ impl Pair<'_> {
             .all(|word| spelled.contains(&word.to_lowercase()) || split_of(word).is_some())
             .then_some((is_literal, label))
     }
-}
-
-/// The cells of a table row.
-pub(super) fn cells(text: &str) -> Vec<&str> {
-    let separator =
-        ["│", "┃", "|", "\t", ",", "  "].into_iter().find(|separator| text.contains(separator));
-    text.split(separator.unwrap_or(" ")).map(str::trim).filter(|cell| !cell.is_empty()).collect()
 }
 
 /// Without terminal colours, cursor movements and backspaces.

@@ -23,13 +23,8 @@ impl Pattern {
         self.0.capture_names().flatten().any(|group| group == name)
     }
 
-    /// The group named like the metric, or `value`, or else the first. The error is the token, if the
-    /// group is not a number or only part of one.
-    pub(super) fn find(&self, metric: &str, line: &str) -> Option<Result<f64, String>> {
-        self.locate(metric, line).map(|(_, value)| value)
-    }
-
-    /// [`Pattern::find`], with the place of the group.
+    /// The place and value of the group named like the metric, or `value`, or else the first. The error
+    /// is the token, if the group is not a number or only part of one.
     pub(super) fn locate(
         &self,
         metric: &str,

@@ -424,7 +424,7 @@ fn other_metrics(line: &Line<'_>, tracked: &[String]) -> Metrics {
     for pair in line.parsed.pairs.iter().filter(|_| line.cells.is_empty()) {
         // `train.py:12:` is a source location in a warning.
         let is_name = pair.key.starts_with(char::is_alphabetic) && !pair.key.ends_with(".py");
-        let is_tracked = tracked.iter().any(|name| pair.matches(name, true).is_some());
+        let is_tracked = tracked.iter().any(|name| pair.matches(name).is_some());
         if let Ok(value) = pair.value
             && pair.is_explicit
             && is_name

@@ -36,7 +36,6 @@ pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of
 pub use machine::Machine;
 pub use metrics_file::{check_metrics_file, read_metrics_file};
 pub use trial::annotations::{ATTRIBUTE_BYTES_MAX, SuggestRequest};
-pub use visit::{SAVE_INTERVAL_MIN, TRAINING_PER_SAVE};
 pub use wallaby_core::program::{FOLDER, RESUMES};
 pub use workspace::{SET_ASIDE, is_inside, sweep_folders, workspace_parent};
 

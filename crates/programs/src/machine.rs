@@ -170,7 +170,7 @@ impl Machine {
     }
 
     /// Whether the process of this unit's trial waits in its slot.
-    pub fn has_resident(&self, hosting: &Hosting) -> bool {
+    pub(crate) fn has_resident(&self, hosting: &Hosting) -> bool {
         locked(&self.residents)
             .get(&hosting.slot)
             .is_some_and(|(_, process)| process.belongs_to(hosting))

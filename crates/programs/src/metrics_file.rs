@@ -400,7 +400,6 @@ fn is_validation(path: &str) -> bool {
 ///
 /// # Errors
 /// It cannot be read unambiguously.
-#[doc(hidden)]
 pub fn read_metrics_file(name: &str, bytes: &[u8], metric: &str) -> Result<Vec<Metrics>, String> {
     let mut rows = Rows::new(&[metric.to_owned()]);
     if let Some(format) = Format::of(Path::new(name)) {

@@ -272,8 +272,8 @@ impl Reports {
             && self.printed.as_ref().is_some_and(|reader| reader.findings().epochs.ready.len() > 1)
         {
             self.warn(
-                "epochs were read only after the program exited, so none could be pruned: spell \
-                 objective.metric in the case that is printed, or call `wallaby.report`"
+                "epochs were read only after the program exited, so none could be pruned: call \
+                 `wallaby.report`, or do not import it"
                     .to_owned(),
             );
         }

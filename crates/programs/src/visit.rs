@@ -13,10 +13,10 @@ use wallaby_core::visit::{Pass, Route, TimeSpent, VisitOutput};
 use wallaby_executor::UnitContext;
 
 /// A trial that stays on its node trains this many times as long as a save takes, before it saves again.
-pub const TRAINING_PER_SAVE: u32 = 40;
+pub(crate) const TRAINING_PER_SAVE: u32 = 40;
 
 /// However quick its saves are, it trains at least this long between two.
-pub const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
+pub(crate) const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
 /// What a unit is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]

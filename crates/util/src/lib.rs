@@ -9,5 +9,4 @@ pub mod local_path;
 pub mod parallel;
 pub mod private;
 pub mod scratch;
-#[doc(hidden)]
 pub mod test_disk;

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 /// The most files that a pattern may match.
-pub const SHARDS_MAX: usize = 65_536;
+pub(crate) const SHARDS_MAX: usize = 65_536;
 
 pub(super) fn too_many() -> String {
     format!("matches more than {SHARDS_MAX} files, expected fewer and larger shards")

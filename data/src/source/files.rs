@@ -310,7 +310,7 @@ impl Files {
     }
 
     /// The default target of images and arrays: a column with a name such as `label` or `y`.
-    pub fn natural_target(&self) -> Option<&str> {
+    pub(crate) fn natural_target(&self) -> Option<&str> {
         let is_natural = self.format() == Format::Numpy || self.image_size().is_some();
         let target = self.headers.iter().find(|head| numpy::is_target(&head.name));
         target.filter(|_| is_natural).map(|head| head.name.as_str())
@@ -391,7 +391,7 @@ impl Files {
     }
 
     /// The excluded columns, each with the reason: `tags (a list)`.
-    pub fn left_out(&self) -> &[String] {
+    pub(crate) fn left_out(&self) -> &[String] {
         &self.excluded
     }
 }

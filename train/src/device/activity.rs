@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 /// What was recorded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Activity {
     /// The number of launches of each kernel.
     pub launches: BTreeMap<&'static str, u64>,

@@ -35,7 +35,6 @@ pub enum DeviceError {
 
 /// What is wrong with a CUDA installation.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum CudaProblem {
     #[error("NVRTC (libnvrtc.so), which compiles the kernels, is not found: {INSTALL_TOOLKIT}")]
     NoNvrtc,

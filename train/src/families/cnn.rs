@@ -25,11 +25,11 @@ const POOLING: &str = "Type of 2 × 2 pooling.";
 
 /// The architecture of the family `cnn`.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Cnn;
+pub(crate) struct Cnn;
 
 /// A convolutional network.
 #[derive(Debug, Module)]
-pub struct Convolutional {
+pub(crate) struct Convolutional {
     blocks: Vec<Block>,
     head: Perceptron,
     #[module(skip)]

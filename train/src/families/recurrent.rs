@@ -18,11 +18,11 @@ const CELL: &str = "Recurrent cell type.";
 
 /// The architecture of the family `recurrent`.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Recurrent;
+pub(crate) struct Recurrent;
 
 /// A recurrent network.
 #[derive(Debug, Module)]
-pub struct RecurrentNetwork {
+pub(crate) struct RecurrentNetwork {
     inputs: InputLayer,
     layers: Vec<RecurrentLayer>,
     head: Perceptron,

@@ -26,11 +26,11 @@ const WIDTH: &str = "Channels of the first stage; each later stage doubles them.
 
 /// The architecture of the family `resnet`.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Resnet;
+pub(crate) struct Resnet;
 
 /// A residual network.
 #[derive(Debug, Module)]
-pub struct Residual {
+pub(crate) struct Residual {
     entry: Convolution,
     blocks: Vec<Block>,
     head: Perceptron,

@@ -28,11 +28,11 @@ const FEED_FORWARD_RATIO: usize = 4;
 
 /// The architecture of the family `transformer`.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Transformer;
+pub(crate) struct Transformer;
 
 /// A transformer encoder with an MLP head.
 #[derive(Debug, Module)]
-pub struct Encoder {
+pub(crate) struct Encoder {
     inputs: InputLayer,
     entry: Linear,
     /// Learned positional embeddings.

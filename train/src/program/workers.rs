@@ -16,19 +16,14 @@ use wallaby_programs::{Error, Job};
 
 /// A family whose models are trained by the user's processes.
 #[derive(Debug)]
-pub struct Workers {
+pub(crate) struct Workers {
     name: &'static str,
     workers: worker::Workers,
 }
 
 impl Workers {
-    /// The family `python`.
-    pub fn python() -> Self {
-        Self::of(ProgramKind::Class)
-    }
-
     /// The family `worker`.
-    pub fn worker() -> Self {
+    pub(crate) fn worker() -> Self {
         Self::of(ProgramKind::Worker)
     }
 

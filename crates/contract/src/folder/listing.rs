@@ -48,7 +48,7 @@ impl Listing {
     }
 
     /// Without the files that may be logs.
-    pub fn likely_saves(mut self) -> Self {
+    pub(crate) fn likely_saves(mut self) -> Self {
         self.0.retain(|path, _| !is_log(path));
         self
     }

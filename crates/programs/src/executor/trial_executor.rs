@@ -6,7 +6,7 @@
 use super::with_job;
 use crate::checkpoint::Checkpoint;
 use crate::trial::{self, Storage};
-use crate::{Error, Hosting, locked};
+use crate::{Error, Hosting, interrupted, locked};
 use std::collections::VecDeque;
 use std::io::Read;
 use std::ops::Range;
@@ -14,9 +14,8 @@ use std::sync::Mutex;
 use wallaby_contract::Header;
 use wallaby_core::curve::Point;
 use wallaby_core::ids::Digest;
-use wallaby_core::program::{ProgramOutput, SCHEDULE_EPOCHS};
+use wallaby_core::program::ProgramOutput;
 use wallaby_core::unit::{Failure, Metrics, UnitOutput, UnitStep};
-use wallaby_core::value::Value;
 use wallaby_core::workload::ProgramKind;
 use wallaby_executor::{Executor, Part, Source, Store, UnitContext};
 
@@ -42,12 +41,7 @@ impl TrialExecutor {
 
     fn train(&self, context: &UnitContext<'_>, hosting: &Hosting) -> Result<UnitOutput, Error> {
         let start = context.start;
-        // A replayed unit may lack the number of epochs.
-        let epochs = match (start.epochs, start.config.get(SCHEDULE_EPOCHS)) {
-            (Some(epochs), _) => epochs,
-            (None, Some(Value::Int(epochs))) => *epochs as u32,
-            (None, _) => return Err(Error::Failed(format!("model.{SCHEDULE_EPOCHS} is missing"))),
-        };
+        let epochs = start.epochs.ok_or_else(|| interrupted("the unit has no number of epochs"))?;
         let store = &**context.checkpoints;
         let before = start.attempt.input.map(|state| self.header(store, state)).transpose()?;
         let mut storage = InStore { context, kept: None };

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use wallaby_core::ids::Digest;
 
 /// The largest project.
-pub const BYTES_MAX: u64 = 1_000_000_000;
+pub(crate) const BYTES_MAX: u64 = 1_000_000_000;
 
 /// Files that are neither code nor explicitly included are packed up to this total; the largest are
 /// skipped.
