@@ -57,7 +57,10 @@ fn class_shares(inspection: &InspectedStudy) -> Option<String> {
     else {
         return None;
     };
-    let shares = &plan.baseline.as_ref().filter(|it| is_imbalanced(&it.class_shares))?.class_shares;
+    let shares = &plan.baseline.class_shares;
+    if !is_imbalanced(shares) {
+        return None;
+    }
     let mut classes: Vec<(&String, &f64)> = labels.iter().zip(shares).collect();
     classes.sort_by(|a, b| b.1.total_cmp(a.1));
     let mut texts: Vec<String> =

@@ -80,8 +80,7 @@ pub(crate) fn match_data(prepared: &mut PreparedStudy, stored: &Creation) -> boo
     }
     let retried = (pinned.data != used).then(|| prepare_quietly(pinned).ok()).flatten();
     let Some(retried) = retried.filter(matches) else { return false };
-    let spec = &retried.file.data.spec;
-    if (spec.stored.is_some() || spec.partitions == used.spec.partitions)
+    if retried.file.data.spec.partitions == used.spec.partitions
         && prepared.creation.manifest.data_identity() != stored.manifest.data_identity()
     {
         report(

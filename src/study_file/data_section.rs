@@ -116,7 +116,7 @@ impl DataSection {
         }
     }
 
-    /// Reads the data through a stored study's transform, if inference has changed since it was fitted.
+    /// Reads lists and numeric categories as a stored study's transform does.
     pub(crate) fn pin_transform(&mut self, problem: Problem, transform: Transform) {
         let skips_lists = !transform.has_list_features();
         for part in [&mut self.spec.validation, &mut self.spec.test] {
@@ -133,9 +133,6 @@ impl DataSection {
             problem.target.clone().filter(|_| problem.task == wallaby_data::Task::Regression);
         self.spec.not_categorical =
             numeric.map(|(name, _)| name.to_owned()).chain(target).collect();
-        if transform.version < wallaby_data::transform::VERSION && !self.is_absent() {
-            self.spec.stored = Some(Box::new((problem, transform)));
-        }
     }
 
     /// Marks the data as untrusted: only files in `folder` may be read.
