@@ -37,7 +37,7 @@ pub(super) fn find(metric: &str, line: &Line<'_>) -> Vec<Mention> {
     let mut found = Vec::new();
     let mut pairs = Vec::new();
     for pair in &line.parsed.pairs {
-        pairs.extend(pair.matches(metric, true).map(|(_, label)| (pair, label)));
+        pairs.extend(pair.matches(metric).map(|(_, label)| (pair, label)));
     }
     for (pair, label) in &pairs {
         if !label.iter().any(|word| word.starts_with("std")) {
@@ -134,7 +134,7 @@ fn of_pair(metric: &str, pair: &Pair<'_>, label: Vec<String>, line: &Line<'_>) -
         line.parsed
             .pairs
             .iter()
-            .all(|pair| pair.span.start != token.span.start || pair.matches(metric, true).is_none())
+            .all(|pair| pair.span.start != token.span.start || pair.matches(metric).is_none())
     });
     let others: Vec<_> = others
         .iter()

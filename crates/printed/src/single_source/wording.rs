@@ -113,7 +113,7 @@ impl<'a> Wording<'a> {
     fn own_pair(&self) -> Option<(&'a Pair<'a>, Vec<String>)> {
         let mut pairs = self.line.parsed.pairs.iter();
         let pair = pairs.find(|pair| pair.span.contains(&self.span.start))?;
-        Some((pair, pair.matches(self.metric, true)?.1))
+        Some((pair, pair.matches(self.metric)?.1))
     }
 
     /// Where the name is. A table's row has none.
