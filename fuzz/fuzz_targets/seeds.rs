@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::Path;
 use wallaby_core::cluster::{ClusterRecord, StudyId};
-use wallaby_core::encoding::{Format, encode};
+use wallaby_core::encoding::encode;
 use wallaby_core::ids::{Digest, NodeId, Timestamp};
 use wallaby_core::record::{Blob, Creation, JournalEntry, Manifest, Record};
 use wallaby_core::space::{Domain, Scale, Space};
@@ -23,8 +23,7 @@ fn write() {
         [SamplerKind::Random, SamplerKind::Grid, SamplerKind::Sobol].into_iter().enumerate()
     {
         let creation = creation(sampler);
-        seeds
-            .extend([Format::V2, Format::V3].map(|format| ("creation", encode(&creation, format))));
+        seeds.push(("creation", encode(&creation)));
         let record = Record::StudyCreated(Box::new(creation));
         let entry = JournalEntry { at: Timestamp(3), record };
         seeds.push(("records", entry.encode()));
