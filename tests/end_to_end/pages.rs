@@ -25,7 +25,8 @@ const VALUES: [(&str, &str); 4] = [
 ];
 
 /// Keys whose default depends on the rest of the file. Their meaning states it.
-const VARYING_DEFAULTS: [&str; 4] = ["data.path", "search.space", "search.lag", "budget.epochs"];
+const VARYING_DEFAULTS: [&str; 5] =
+    ["data.path", "search.space", "search.lag", "budget.epochs", "budget.trainings"];
 
 /// Splits a page into its hand-written and its generated part.
 pub(crate) fn parts(page: &str) -> (String, String) {
@@ -203,6 +204,7 @@ fn keys_of_user_code(programs: &[Declared]) -> String {
     for (name, (parameter, kinds)) in shared {
         let default = match parameter.is_whole_trial {
             true => "`budget.epochs`".to_owned(),
+            false if name == "resumes" => "`\"latest\"` without `[data]`".to_owned(),
             false => format!("`{}`", parameter.default),
         };
         rows += &format!(

@@ -2,7 +2,9 @@
 //! A repeated command finds each of them, with or without the line.
 
 use super::programs::steps_from;
-use super::{assert_matches_fixture, assert_replays_whole, json, succeed, unpack_fixture};
+use super::{
+    assert_matches_fixture, assert_replays_whole, json, succeed, unpack_fixture, upgrades,
+};
 use crate::sandbox::Sandbox;
 
 /// Adds the line to a study file, or removes it.
@@ -67,7 +69,8 @@ fn a_script_stored_with_the_line_resumes_and_ranks_by_its_best_epoch() {
 fn a_script_without_a_budget_keeps_its_search() {
     for study in ["curve", "curve-2027"] {
         for sandbox in repeat(study, "resumed") {
-            assert_replays_whole(&sandbox, &format!("runs/{study}-2"));
+            assert_replays_whole(&sandbox, &format!("runs/{study}-1"));
+            assert_eq!(upgrades(&sandbox, &format!("runs/{study}-2")), 0);
         }
     }
 }
