@@ -4,8 +4,8 @@
 use crate::run_record::flip_byte;
 use crate::sandbox::Sandbox;
 use std::fs::{self, OpenOptions};
+use wallaby::wallaby_core::encoding::FORMAT;
 use wallaby::wallaby_core::ids::{NodeId, Seq};
-use wallaby::wallaby_core::record::FORMAT;
 use wallaby::wallaby_core::seed::Seed;
 use wallaby_journal::Journal;
 

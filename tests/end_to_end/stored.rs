@@ -99,7 +99,7 @@ fn assert_matches_fixture_with(
 /// How often a run's journal says that it continues under today's rules.
 fn upgrades(sandbox: &Sandbox, run: &str) -> usize {
     let records = RunRecord::read(&sandbox.path(run)).records;
-    records.iter().filter(|record| matches!(record, Record::StudyUpgraded { .. })).count()
+    records.iter().filter(|record| matches!(record, Record::StudyUpgraded)).count()
 }
 
 /// Asserts that `verify` replays a run from its start.

@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use wallaby::wallaby_core::record::{JournalEntry, Record};
 use wallaby_actors::cluster::api_types::{Hello, NodeInfo, NodeState, RunningInfo};
-use wallaby_core::record::FORMAT;
+use wallaby_core::encoding::FORMAT;
 use wallaby_links::peers::Peers;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;

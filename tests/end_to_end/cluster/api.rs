@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use wallaby::wallaby_core::record::JournalEntry;
 use wallaby_actors::cluster::api_types::{Hello, NodeInfo, RunningInfo, StudyInfo};
-use wallaby_core::record::FORMAT;
+use wallaby_core::encoding::FORMAT;
 use wallaby_links::peers::Peers;
 use wallaby_links::secret::Secret;
 use wallaby_links::tls::Identity;

@@ -29,10 +29,7 @@ fn a_cluster_is_upgraded_node_by_node_while_a_study_runs() {
         cluster.await_ready();
     }
     cluster.wallaby(&["trials", test_study.name]).env(PROTOCOLS, RELEASE_0_6).finish().expect(0);
-    cluster.run_ok(&["label", test_study.name, "--note", "upgraded"]);
-    let journal = cluster.node(&cluster.leader()).data().join("journal.redb");
     cluster.finish_and_check(&test_study);
-    assert_eq!(read_journal(&journal).unwrap().0.last().unwrap().1[0], 12);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::{
 use crate::raw_data::python_with;
 use crate::sandbox::Sandbox;
 use std::collections::BTreeSet;
-use wallaby_core::record::FORMAT;
+use wallaby_core::encoding::FORMAT;
 use wallaby_journal::read_journal;
 
 fn reads_resumes_and_extends(format: u16, study: &str) {
@@ -194,7 +194,7 @@ fn resumes_from_its_checkpoint_folder(fixture: &str) {
 /// A new format without a fixture fails this test.
 #[test]
 fn the_newest_format_has_a_fixture() {
-    assert!(record_formats(&unpack(FORMAT), "runs/open-1").contains(&FORMAT));
+    assert!(record_formats(&unpack(FORMAT), "runs/upgraded-1").contains(&FORMAT));
 }
 
 #[test]
@@ -321,10 +321,13 @@ fn record_formats(sandbox: &Sandbox, run: &str) -> BTreeSet<u16> {
 }
 
 #[test]
-fn a_new_run_has_only_records_of_the_newest_format() {
+fn only_the_upgrade_of_a_study_needs_format_12() {
     let sandbox = Sandbox::new();
     sandbox.run("new", &[]);
-    assert_eq!(record_formats(&sandbox, "new"), [FORMAT].into());
+    assert_eq!(record_formats(&sandbox, "new"), [11].into());
+    let sandbox = unpack(2);
+    succeed(&sandbox, "resume runs/network-2");
+    assert_eq!(record_formats(&sandbox, "runs/network-2"), [2, 11, 12].into());
 }
 
 #[test]

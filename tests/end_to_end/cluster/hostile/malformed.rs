@@ -7,7 +7,7 @@ use wallaby::wallaby_core::ids::Digest;
 use wallaby::wallaby_core::record::{Blob, Creation, Manifest};
 use wallaby::wallaby_core::space::{Domain, Scale, Space};
 use wallaby::wallaby_core::spec::{PolicyKind, SamplerKind, Spec};
-use wallaby_core::encoding::{Format, encode};
+use wallaby_core::encoding::encode;
 
 #[track_caller]
 fn assert_rejected(wire: &RawClient, node: SocketAddr, line: &str, body: &[u8], statuses: &[u16]) {
@@ -175,9 +175,9 @@ pub(super) fn bad_studies(wire: &RawClient, node: SocketAddr) {
     for mutate in mutations {
         let mut creation = creation();
         mutate(&mut creation);
-        assert_rejected(wire, node, line, &encode(&creation, Format::V12), &[400]);
+        assert_rejected(wire, node, line, &encode(&creation), &[400]);
     }
-    let unknown_data = encode(&creation(), Format::V11);
+    let unknown_data = encode(&creation());
     assert_rejected(wire, node, line, &unknown_data, &[409]);
     assert_rejected(wire, node, "POST /v1/studies?name=a%2Fb", &unknown_data, &[400]);
     assert_rejected(wire, node, "POST /v1/studies?priority=0", &unknown_data, &[400]);
