@@ -1,7 +1,7 @@
 //! The vocabulary that the service shares with the CLI and the REST API: requests, responses, errors
 //! and authorisation. No I/O.
 
-pub mod error;
+pub(crate) mod error;
 pub(crate) mod requests;
 pub(crate) mod responses;
 pub(crate) mod roles;

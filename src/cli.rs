@@ -280,7 +280,7 @@ fn exit_code(outcome: CommandResult) -> ExitCode {
 }
 
 /// The result of a command: an exit code, or an error to print.
-type CommandResult = Result<Code, crate::Error>;
+type CommandResult = Result<Code, crate::error::Error>;
 
 fn acknowledge(ack: &Ack) -> CommandResult {
     if !ack.message.is_empty() {
@@ -325,7 +325,7 @@ fn check_stdout(code: Code) -> CommandResult {
         None => Ok(code),
         Some(error) => {
             let source = std::io::Error::new(error.kind(), error.to_string());
-            Err(crate::Error::file(Path::new("standard output"), source))
+            Err(crate::error::Error::file(Path::new("standard output"), source))
         }
     }
 }

@@ -10,7 +10,7 @@ pub(crate) mod records;
 pub(crate) mod remote_blobs;
 pub(crate) mod trust;
 
-pub use crate::error::ClusterError;
+pub(crate) use crate::error::ClusterError;
 pub(crate) use choice::ClusterArgs;
 pub(crate) use client::studies::BlobUpload;
 pub(crate) use client::{Client, StaleReads};

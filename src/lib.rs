@@ -20,21 +20,19 @@
 
 mod api;
 pub mod cli;
-pub mod cluster;
-mod deprecated;
+mod cluster;
 mod format;
 mod node;
 mod report;
 mod run;
 mod service;
+#[doc(hidden)]
 pub mod study_file;
 mod system;
 mod trackers;
 mod web;
 
-pub use api::error;
-pub use error::Error;
-pub use run::folder as run_folder;
+use api::error;
 #[doc(hidden)]
 pub use study_file::fuzzing;
 pub use wallaby_train::{Family, Registry};

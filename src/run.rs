@@ -12,7 +12,7 @@ pub(crate) mod clean;
 pub(crate) mod code;
 pub(crate) mod confusion;
 pub(crate) mod device;
-pub mod folder;
+pub(crate) mod folder;
 pub(crate) mod inbox;
 pub(crate) mod launch;
 pub(crate) mod memory_check;

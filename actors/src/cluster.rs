@@ -12,7 +12,6 @@ pub mod messenger;
 pub mod node;
 mod raft_transport;
 pub mod sessions;
-pub mod upgrade;
 
 pub use api::operations;
 pub use identity::IdentityError;

@@ -10,7 +10,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use wallaby_core::cluster::StudyId;
-use wallaby_core::encoding::{Format, decode, encode};
+use wallaby_core::encoding::{decode, encode};
 use wallaby_core::engine::UnitAttempt;
 use wallaby_util::private;
 
@@ -58,7 +58,7 @@ impl CrashMarkers {
 
     /// Marks a unit as running. If that fails, the unit runs anyway.
     pub(crate) fn add(&self, study: StudyId, attempt: &UnitAttempt) {
-        let bytes = encode(&(study, *attempt), Format::NEWEST);
+        let bytes = encode(&(study, *attempt));
         if let Err(error) = private::write(&self.path(attempt), &bytes) {
             tracing::warn!(
                 %error,

@@ -85,11 +85,11 @@ impl DebugLog {
         presence: NodeLiveness,
         session: bool,
     ) {
-        let state = (peer.boot, presence, session);
+        let state = (peer.incarnation_number, presence, session);
         if is_enabled() && self.peers.insert(id, state) != Some(state) {
             let detail = format_args!(
                 "id {}, incarnation {}, gossip {presence:?}, connected {session}",
-                id.0, peer.boot
+                id.0, peer.incarnation_number
             );
             self.write("event", &Summary::named("PeerChanged").peer(peer).detail(detail));
         }

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 pub(crate) use wallaby_core::cluster::NodeLiveness;
 use wallaby_core::cluster::connectivity::{Connectivity, LinkReport};
 use wallaby_core::cluster::{ClusterId, ClusterStatus, Incarnation};
-use wallaby_core::encoding::Format;
 use wallaby_core::ids::NodeId;
 use wallaby_links::gossip::{Member, MembershipChange};
 use wallaby_links::protocol::Protocols;
@@ -19,9 +18,7 @@ pub(crate) mod keys {
     pub(crate) const ID: &str = view::NODE_KEY;
     /// The cluster that the node belongs to, or is bootstrapping.
     pub(crate) const CLUSTER: &str = view::CLUSTER_KEY;
-    /// The cluster that the node's cluster replaces after a forced recovery.
-    pub(crate) const AFTER: &str = view::AFTER_KEY;
-    /// That cluster and those that it has replaced in turn, separated by commas.
+    /// The clusters that the node's cluster replaces after forced recoveries, separated by commas.
     pub(crate) const ANCESTORS: &str = view::ANCESTORS_KEY;
     /// The bootstrap candidate that a node without a cluster backs.
     pub(crate) const BACKS: &str = "backs";
@@ -56,9 +53,9 @@ pub(crate) mod keys {
     pub(crate) const GPUS: &str = "gpus";
     pub(crate) const CPUS: &str = "cpus";
     pub(crate) const WEB: &str = "web";
-    pub(crate) const FOUNDED: &str = view::FOUNDED_KEY;
-    /// The value of [`FOUNDED`] once the cluster is established.
-    pub(crate) const YES: &str = view::FOUNDED;
+    pub(crate) const BOOTSTRAPPED: &str = view::BOOTSTRAPPED_KEY;
+    /// The value of [`BOOTSTRAPPED`] once the cluster is established.
+    pub(crate) const YES: &str = view::BOOTSTRAPPED;
     pub(crate) const ROLE: &str = "role";
     pub(crate) const TERM: &str = "term";
     pub(crate) const RUNNING: &str = "running";
@@ -137,9 +134,9 @@ impl DirectoryEntry {
     /// Its gossiped cluster membership.
     pub(crate) fn cluster_status(&self) -> ClusterStatus {
         let cluster = self.value(keys::CLUSTER).and_then(|cluster| cluster.parse().ok());
-        match (cluster, self.value(keys::FOUNDED)) {
+        match (cluster, self.value(keys::BOOTSTRAPPED)) {
             (Some(cluster), Some(keys::YES)) => ClusterStatus::Member(cluster),
-            (Some(cluster), _) => ClusterStatus::Founding(cluster),
+            (Some(cluster), _) => ClusterStatus::Bootstrapping(cluster),
             (None, _) => ClusterStatus::None { backs: self.number(keys::BACKS).map(NodeId) },
         }
     }
@@ -155,7 +152,7 @@ impl DirectoryEntry {
     }
 
     pub(crate) fn incarnation(&self) -> Incarnation {
-        Incarnation::new(&self.member.name, self.member.boot)
+        Incarnation::new(&self.member.name, self.member.incarnation_number)
     }
 }
 
@@ -173,10 +170,9 @@ pub(crate) fn protocols_of(member: &Member) -> Option<Protocols> {
 }
 
 /// The protocol version to use with a node: the oldest until its announcement arrives.
-fn agreed_with(entry: Option<&DirectoryEntry>) -> u32 {
+fn agreed_with(entry: &DirectoryEntry) -> u32 {
     let own = Protocols::own();
-    let theirs = entry.and_then(|entry| protocols_of(&entry.member));
-    theirs.and_then(|theirs| own.agree(theirs)).unwrap_or(own.oldest)
+    protocols_of(&entry.member).and_then(|theirs| own.agree(theirs)).unwrap_or(own.oldest)
 }
 
 /// What the failed links mean for this node. The link monitor keeps it up to date.
@@ -213,7 +209,7 @@ impl Directory {
 
     fn is_ours(&self, entry: &DirectoryEntry) -> bool {
         match (self.cluster(), entry.cluster_status()) {
-            (Some(ours), ClusterStatus::Member(other) | ClusterStatus::Founding(other)) => {
+            (Some(ours), ClusterStatus::Member(other) | ClusterStatus::Bootstrapping(other)) => {
                 ours == other
             }
             _ => true,
@@ -223,8 +219,10 @@ impl Directory {
     /// Applies a membership change.
     pub(crate) fn apply(&self, change: &MembershipChange) {
         let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
-        let mut set_liveness = |name: &String, boot: u64, liveness| {
-            if let Some(entry) = entries.get_mut(name).filter(|l| l.member.boot == boot) {
+        let mut set_liveness = |name: &String, incarnation_number: u64, liveness| {
+            if let Some(entry) =
+                entries.get_mut(name).filter(|l| l.member.incarnation_number == incarnation_number)
+            {
                 entry.liveness = liveness;
                 entry.since = Instant::now();
             }
@@ -234,7 +232,8 @@ impl Directory {
                 let known = entries.get(&member.name);
                 // If the clock was set back, a new incarnation looks older than the previous one.
                 let is_superseded = |known: &DirectoryEntry| {
-                    known.member.boot <= member.boot || known.liveness == NodeLiveness::Left
+                    known.member.incarnation_number <= member.incarnation_number
+                        || known.liveness == NodeLiveness::Left
                 };
                 if known.is_none_or(is_superseded) {
                     self.mark_alive(known, member);
@@ -247,17 +246,21 @@ impl Directory {
             }
             MembershipChange::Updated(member) => {
                 let known = entries.get_mut(&member.name);
-                if let Some(known) = known.filter(|known| known.member.boot == member.boot) {
+                if let Some(known) = known
+                    .filter(|known| known.member.incarnation_number == member.incarnation_number)
+                {
                     known.member = Arc::new(member.clone());
                 }
             }
-            MembershipChange::Suspected { name, boot } => {
-                set_liveness(name, *boot, NodeLiveness::Suspected)
+            MembershipChange::Suspected { name, incarnation_number } => {
+                set_liveness(name, *incarnation_number, NodeLiveness::Suspected)
             }
-            MembershipChange::Trusted { name, boot } => {
-                set_liveness(name, *boot, NodeLiveness::Alive)
+            MembershipChange::Trusted { name, incarnation_number } => {
+                set_liveness(name, *incarnation_number, NodeLiveness::Alive)
             }
-            MembershipChange::Left { name, boot } => set_liveness(name, *boot, NodeLiveness::Left),
+            MembershipChange::Left { name, incarnation_number } => {
+                set_liveness(name, *incarnation_number, NodeLiveness::Left)
+            }
             MembershipChange::NameConflict(_) => {}
         }
     }
@@ -331,33 +334,7 @@ impl Directory {
     pub(crate) fn common_protocol(&self) -> u32 {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         let known = entries.values().filter(|entry| !entry.is_forgotten() && self.is_ours(entry));
-        known.map(|entry| agreed_with(Some(entry))).fold(Protocols::own().newest, u32::min)
-    }
-
-    /// The nodes that keep [`Self::common_protocol`] below this build's, with the newest of each.
-    pub(crate) fn outdated(&self) -> BTreeMap<String, u32> {
-        let mut outdated = BTreeMap::new();
-        for entry in self.all() {
-            let announced = protocols_of(&entry.member);
-            let newest = announced.map_or(Protocols::SUPPORTED.oldest, |range| range.newest);
-            if newest < Protocols::SUPPORTED.newest {
-                outdated.insert(entry.member.name.clone(), newest);
-            }
-        }
-        outdated
-    }
-
-    /// The format of new journal records: any node may come to replicate them.
-    pub(crate) fn record_format(&self) -> Format {
-        Format::of_protocol(self.common_protocol())
-    }
-
-    /// The format of messages to a node.
-    pub(crate) fn message_format(&self, to: &Incarnation) -> Format {
-        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
-        Format::of_protocol(agreed_with(
-            entries.get(&*to.name).filter(|entry| entry.member.boot == to.boot),
-        ))
+        known.map(agreed_with).fold(Protocols::own().newest, u32::min)
     }
 
     /// The node with this name.
@@ -369,13 +346,14 @@ impl Directory {
     /// The node with this id. If several claim it, prefers a live one, then the newest.
     pub(crate) fn by_id(&self, id: NodeId) -> Option<DirectoryEntry> {
         let mut claiming = self.matching(|entry| entry.id() == Some(id));
-        claiming.sort_by_key(|entry| (entry.liveness, Reverse(entry.member.boot)));
+        claiming.sort_by_key(|entry| (entry.liveness, Reverse(entry.member.incarnation_number)));
         claiming.into_iter().next()
     }
 
     /// The node whose current incarnation this is.
     pub(crate) fn by_incarnation(&self, incarnation: &Incarnation) -> Option<DirectoryEntry> {
-        self.by_name(&incarnation.name).filter(|entry| entry.member.boot == incarnation.boot)
+        self.by_name(&incarnation.name)
+            .filter(|entry| entry.member.incarnation_number == incarnation.incarnation_number)
     }
 
     /// The known addresses of these nodes, live ones first, because a request to a dead one may
@@ -439,16 +417,16 @@ fn addresses_by_liveness(mut entries: Vec<DirectoryEntry>) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn member(name: &str, boot: u64, id: &str) -> Member {
+    fn member(name: &str, incarnation_number: u64, id: &str) -> Member {
         let values = [(keys::ID.to_owned(), id.to_owned())].into();
-        Member { name: name.to_owned(), boot, address: format!("{name}:1"), values }
+        Member { name: name.to_owned(), incarnation_number, address: format!("{name}:1"), values }
     }
 
     #[test]
     fn a_node_is_replaced_if_it_is_dead_and_another_one_has_its_name() {
         let directory = Directory::default();
         let other = |address: &str| Member { address: address.to_owned(), ..member("a", 2, "2") };
-        let left = MembershipChange::Left { name: "a".to_owned(), boot: 1 };
+        let left = MembershipChange::Left { name: "a".to_owned(), incarnation_number: 1 };
         directory.apply(&MembershipChange::Joined(member("a", 1, "1")));
         directory.apply(&left);
         assert!(!directory.is_replaced(NodeId(1)));
@@ -470,12 +448,14 @@ mod tests {
         let directory = Directory::default();
         directory.apply(&MembershipChange::Joined(member("a", 2, "1")));
         directory.apply(&MembershipChange::Joined(member("a", 1, "9")));
-        directory.apply(&MembershipChange::Left { name: "a".to_owned(), boot: 1 });
+        directory.apply(&MembershipChange::Left { name: "a".to_owned(), incarnation_number: 1 });
         assert_eq!(directory.by_name("a").unwrap().liveness, NodeLiveness::Alive);
         let entry = directory.by_name("a").unwrap();
         assert_eq!((entry.id(), entry.liveness), (Some(NodeId(1)), NodeLiveness::Alive));
         assert_eq!(
-            directory.by_incarnation(&Incarnation::new("a", 2)).map(|l| l.member.boot),
+            directory
+                .by_incarnation(&Incarnation::new("a", 2))
+                .map(|l| l.member.incarnation_number),
             Some(2)
         );
         assert_eq!(directory.by_incarnation(&Incarnation::new("a", 1)), None);
@@ -488,7 +468,7 @@ mod tests {
         directory.apply(&MembershipChange::Joined(member("b", 2, "1")));
         directory.apply(&MembershipChange::Joined(member("a", 1, "1")));
         assert_eq!(directory.addresses(&[NodeId(1)]), ["b:1"]);
-        directory.apply(&MembershipChange::Left { name: "b".to_owned(), boot: 2 });
+        directory.apply(&MembershipChange::Left { name: "b".to_owned(), incarnation_number: 2 });
         assert_eq!(directory.addresses(&[NodeId(1)]), ["a:1"]);
     }
 
@@ -496,10 +476,10 @@ mod tests {
     fn older_looking_incarnation_wins_once_the_previous_one_has_left() {
         let directory = Directory::default();
         directory.apply(&MembershipChange::Joined(member("a", 9, "1")));
-        directory.apply(&MembershipChange::Left { name: "a".to_owned(), boot: 9 });
+        directory.apply(&MembershipChange::Left { name: "a".to_owned(), incarnation_number: 9 });
         directory.apply(&MembershipChange::Joined(member("a", 2, "1")));
         let entry = directory.by_name("a").unwrap();
-        assert_eq!((entry.member.boot, entry.liveness), (2, NodeLiveness::Alive));
+        assert_eq!((entry.member.incarnation_number, entry.liveness), (2, NodeLiveness::Alive));
     }
 
     #[test]

@@ -14,7 +14,6 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use wallaby_core::cluster::ClusterRecord;
 use wallaby_core::cluster::Housekeeping;
-use wallaby_core::encoding::encode;
 use wallaby_core::ids::{Digest, Term};
 use wallaby_journal::{Journal, JournalError};
 
@@ -138,7 +137,7 @@ impl LeaderTask {
         let name = self.name.clone();
         let at = since.unwrap_or_else(|| Clock::start().now());
         let named = ClusterRecord::NodeNamed { node, name, at };
-        let named = encode(&named, self.directory.record_format());
+        let named = named.encode();
         let last = self.journal.append_in(term, vec![named]).await?;
         Ok((term, last.0 + 1))
     }

@@ -124,11 +124,11 @@ impl Node {
         let history = assembly.replay(&args.journal, on_error).await;
         let about = NodeProperties {
             node: args.journal.node(),
-            life: incarnation.clone(),
+            incarnation: incarnation.clone(),
             slots: args.slots,
             numerics: args.numerics,
             capacity: args.capacity,
-            blobs_a_letter: usize::MAX,
+            blobs_per_message: usize::MAX,
             labels: Default::default(),
             device: None,
         };
@@ -148,7 +148,7 @@ impl Node {
         let id = (keys::ID.to_owned(), args.journal.node().0.to_string());
         directory.apply(&MembershipChange::Joined(Member {
             name: NAME.to_owned(),
-            boot: incarnation.boot,
+            incarnation_number: incarnation.incarnation_number,
             address: String::new(),
             values: own_protocols().into_iter().chain([id]).collect(),
         }));
@@ -254,7 +254,7 @@ impl Studies {
     ///
     /// # Errors
     /// The node has failed.
-    pub async fn wait_until_stopped(&self, study: StudyId) -> Result<(), NodeError> {
+    pub(crate) async fn wait_until_stopped(&self, study: StudyId) -> Result<(), NodeError> {
         let is_stopped = |phase: &Phase| *phase != Phase::Running;
         let mut applied = self.history.applied();
         while !self.history.read(|catalog| {

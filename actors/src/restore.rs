@@ -48,7 +48,7 @@ impl Replay {
             self.catalog.apply(&record)?;
             let at = match &record {
                 ClusterRecord::Study { entry, .. } => entry.at,
-                ClusterRecord::Noted(entry) => entry.at,
+                ClusterRecord::Logged(entry) => entry.at,
                 _ => Timestamp(0),
             };
             self.newest = self.newest.max(at);

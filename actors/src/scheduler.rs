@@ -25,6 +25,7 @@ use wallaby_core::cluster::{
 };
 use wallaby_core::ids::{Digest, Term, Timestamp};
 use wallaby_journal::{Journal, JournalError, Leadership};
+use wallaby_links::protocol::Protocols;
 
 /// The longest time between two polls of the nodes. The leader requests earlier wake-ups itself.
 const POLL_INTERVAL_MILLIS: u64 = 1_000;
@@ -133,7 +134,7 @@ impl Actor for Scheduler {
             leader.archive_on(node);
         }
         let log = DebugLog::scheduler(&name, term);
-        let appender = Appender::start(journal.clone(), directory.clone(), term, myself.clone());
+        let appender = Appender::start(journal.clone(), term, myself.clone());
         let mut state = SchedulerState {
             journal,
             history,
@@ -280,7 +281,10 @@ impl SchedulerState {
             let voters = self.leadership.borrow_and_update().voters.iter().copied().collect();
             self.handle(now, ClusterEvent::Voting(voters));
         }
-        self.leader.set_record_format(self.directory.record_format());
+        self.leader.set_outdated_nodes(
+            now,
+            self.directory.common_protocol() < Protocols::SUPPORTED.newest,
+        );
         for listing in self.directory.all() {
             let Some(node) = listing.id() else { continue };
             let incarnation = listing.incarnation();

@@ -34,7 +34,7 @@ pub enum LeaderError {
 impl LeaderError {
     /// Whether the request may take effect anyway: the leader received it, and what it has appended
     /// is committed if a quorum ever stores it.
-    pub fn is_outcome_unknown(self) -> bool {
+    pub(crate) fn is_outcome_unknown(self) -> bool {
         matches!(self, LeaderError::Interrupted | LeaderError::NoQuorum)
     }
 }

@@ -116,12 +116,12 @@ impl Actor for Supervisor {
         let node = Node::new(args.about.clone(), interrupted);
         let leaving = args.executors.peers.clone().map(|peers| {
             let origin =
-                LogOrigin { node: args.about.node, name: args.about.life.name.to_string() };
+                LogOrigin { node: args.about.node, name: args.about.incarnation.name.to_string() };
             LogShipper::start(origin, peers, args.executors.clone(), myself.clone())
         });
         let mut state = SupervisorState {
             leaving,
-            log: DebugLog::supervisor(&args.about.life.name),
+            log: DebugLog::supervisor(&args.about.incarnation.name),
             args,
             node,
             clock: Clock::start(),
@@ -175,7 +175,7 @@ impl Actor for Supervisor {
                 }
                 let done = state.progress.iter();
                 let done = done.map(|(slot, progress)| (*slot, progress.pulse() as u64)).collect();
-                state.handle_event(NodeEvent::Beat(done));
+                state.handle_event(NodeEvent::Heartbeat(done));
                 // Not an interval timer: after a suspension, one tick is enough.
                 myself.send_after(TICK_INTERVAL, || SupervisorMsg::Tick);
             }
@@ -473,7 +473,7 @@ impl SupervisorState {
             });
             let stamped = |blob| (blob, blobs.stamp(&blob).unwrap_or_default());
             let held = listed.into_iter().map(stamped).collect();
-            let event = NodeEvent::Listed(term, held, blobs.room());
+            let event = NodeEvent::Listed(term, held, blobs.free_bytes());
             let _ = myself.cast(SupervisorMsg::Event(event));
         });
     }

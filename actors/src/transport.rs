@@ -28,15 +28,17 @@ pub(crate) fn deliver(
 ) -> bool {
     match message {
         // Answer heartbeats here, because the supervisor may be busy with something slow.
-        Message::Beat(term, number) => {
-            transport.send(&from, &Message::News(term, NodeMessage::Beat(number)));
+        Message::Heartbeat(term, number) => {
+            transport.send(&from, &Message::FromNode(term, NodeMessage::Heartbeat(number)));
         }
-        Message::Order(term, order) => {
+        Message::FromLeader(term, order) => {
             let event = NodeEvent::Ordered { from, term, order };
             return supervisor.cast(SupervisorMsg::Event(event)).is_ok();
         }
         // If this node is not the leader, the message is stale and is dropped.
-        Message::News(term, message) => lead.send(SchedulerMsg::Message { from, term, message }),
+        Message::FromNode(term, message) => {
+            lead.send(SchedulerMsg::Message { from, term, message })
+        }
     }
     true
 }

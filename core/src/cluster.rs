@@ -28,9 +28,7 @@ pub mod takeover;
 pub mod user;
 mod voters;
 
-pub use bootstrap::{
-    Bootstrap, BootstrapAction, ClusterId, ClusterStatus, should_abandon_bootstrap,
-};
+pub use bootstrap::{Bootstrap, BootstrapAction, ClusterId, ClusterStatus};
 pub use catalog::{Catalog, CatalogEntry, CatalogError};
 pub use cause::StallCause;
 pub use coordinator::{
@@ -45,8 +43,6 @@ pub use reachability::{LivenessChange, NodeLiveness, Reachability};
 pub use record::{ClusterRecord, DEFAULT_PRIORITY, DesiredState, PRIORITIES, StudyId};
 pub use superseded::Superseded;
 pub use voters::{NodeObservation, VoterChange, VoterPlanner};
-
-pub use crate::deprecated::cluster::*;
 
 pub mod connectivity;
 pub mod leaderless;

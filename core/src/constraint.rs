@@ -12,8 +12,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use thiserror::Error;
 
-pub use crate::deprecated::constraint::*;
-
 /// The maximum length of a constraint, in characters.
 pub const LENGTH_MAX: usize = 500;
 

@@ -1,71 +1,28 @@
 //! The binary encoding of records, node messages, requests and order files.
 //!
-//! Format 3 is CBOR (`minicbor`). Every field and variant has a permanent index, `#[n(…)]`. Readers
+//! The encoding is CBOR (`minicbor`). Every field and variant has a permanent index, `#[n(…)]`. Readers
 //! skip unknown fields and read absent ones as `None`, so an added optional field needs no
 //! migration. Any other change needs a new format: see `docs/compatibility.md`. Do not use
 //! `#[cbor(flat)]`: its unit variants cannot gain fields.
 //!
-//! [`Feature`] lists what each later format adds. Only the values that use such a feature carry its
-//! number, so other studies stay readable for nodes and clients of format 3.
+//! Only a value that needs [`FORMAT`] carries that number. All others stay readable for the nodes and
+//! clients of the previous release. [`crate::stored`] converts what earlier releases have written.
 
-mod format2;
-mod layouts;
-
-use crate::cluster::{ClusterRecord, LeaderMessage, Message, StudyId};
-use crate::compat::Feature;
+use crate::cluster::{ClusterRecord, Message, StudyId};
 use crate::engine::{Event, UnitAttempt};
-use crate::record::{Creation, DecodeError, JournalEntry};
+use crate::record::{Creation, DecodeError, JournalEntry, Record};
+use crate::stored::format2::{self, Layout};
+use crate::stored::layouts;
 use crate::unit::Metrics;
 use crate::value::Config;
-use format2::Layout;
 use minicbor::encode::{self, Write};
 use minicbor::{Decode, Decoder, Encode, Encoder};
 
-/// A format that this build reads and writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Format {
-    /// Untagged postcard. Written only for peers that speak nothing newer.
-    V2 = 2,
-    /// Tagged CBOR.
-    V3 = 3,
-    /// Format 3 with revisions, and rollbacks to an old end of an epoch.
-    V4 = 4,
-    /// Format 4 with rollbacks to an old mid-epoch checkpoint.
-    V5 = 5,
-    /// Format 5 with more search settings, repeats, and the steering of single trials.
-    V6 = 6,
-    /// Format 6 with snapshots of a program between two epochs.
-    V7 = 7,
-    /// Format 7 with the decisions of a search that is made for many slots.
-    V8 = 8,
-    /// Format 8 with a shuffled order of partitions, complete model state, and functions that hop.
-    V9 = 9,
-    /// Format 9 with other arithmetic in the built-in networks.
-    V10 = 10,
-    /// Format 10 with programs' curves, the files of their failures, and trials of open length.
-    V11 = 11,
-}
+/// The newest format.
+pub const FORMAT: u16 = 12;
 
-impl Format {
-    /// The newest format.
-    pub const NEWEST: Self = Self::V11;
-
-    /// The newest format that a reader of formats up to `number` understands.
-    pub fn at_most(number: u16) -> Self {
-        match number {
-            ..=2 => Self::V2,
-            3 => Self::V3,
-            4 => Self::V4,
-            5 => Self::V5,
-            6 => Self::V6,
-            7 => Self::V7,
-            8 => Self::V8,
-            9 => Self::V9,
-            10 => Self::V10,
-            _ => Self::V11,
-        }
-    }
-}
+/// The newest format that the previous release reads.
+const PREVIOUS_FORMAT: u16 = 11;
 
 /// How an encoded value announces its format.
 #[derive(Debug, Clone, Copy)]
@@ -74,23 +31,21 @@ pub enum Prefix {
     Record,
     /// One byte: the format number plus one.
     Message,
-    /// Nothing in format 2; from format 3 on, the CBOR magic number, then as [`Prefix::Record`].
+    /// The CBOR magic number, then as [`Prefix::Record`].
     Magic,
 }
 
-/// The self-described CBOR tag (RFC 8949, section 3.4.6). In format 2 these bytes would start a
-/// length or an index of about two million or more, which no valid value starts with.
+/// The self-described CBOR tag (RFC 8949, section 3.4.6).
 const MAGIC: [u8; 3] = [0xd9, 0xd9, 0xf7];
 
 impl Prefix {
-    fn write(self, format: Format) -> Vec<u8> {
-        let number = (format as u16).to_le_bytes();
+    fn write(self, format: u16) -> Vec<u8> {
+        let number = format.to_le_bytes();
         let mut bytes = Vec::with_capacity(128);
-        match (self, format) {
-            (Self::Record, _) => bytes.extend(number),
-            (Self::Message, _) => bytes.push(format as u8 + 1),
-            (Self::Magic, Format::V2) => {}
-            (Self::Magic, _) => bytes.extend(MAGIC.iter().chain(&number)),
+        match self {
+            Self::Record => bytes.extend(number),
+            Self::Message => bytes.push(format as u8 + 1),
+            Self::Magic => bytes.extend(MAGIC.iter().chain(&number)),
         }
         bytes
     }
@@ -105,10 +60,7 @@ impl Prefix {
                 let (number, body) = bytes.split_first()?;
                 Some((number.saturating_sub(1).into(), body))
             }
-            Self::Magic => match bytes.strip_prefix(&MAGIC) {
-                Some(rest) => Self::Record.split(rest),
-                None => Some((Format::V2 as u16, bytes)),
-            },
+            Self::Magic => Self::Record.split(bytes.strip_prefix(&MAGIC)?),
         }
     }
 }
@@ -116,73 +68,49 @@ impl Prefix {
 /// A type that is stored or sent on its own.
 pub trait Versioned: Encode<()> + for<'a> Decode<'a, ()> {
     /// How it announces its format.
-    const PREFIX: Prefix;
-    /// Its layout in format 2.
-    #[doc(hidden)]
-    const FORMAT_2: &'static Layout;
+    const PREFIX: Prefix = Prefix::Magic;
+    /// Its layout in format 2, if journals store it.
+    const FORMAT_2: Option<&'static Layout> = None;
 
-    /// The format that it needs, if format 3 cannot express it.
-    #[doc(hidden)]
-    fn required_format(&self) -> Option<Format> {
-        None
+    /// Whether only readers of [`FORMAT`] understand it.
+    fn needs_newest_format(&self) -> bool {
+        false
     }
 }
 
-macro_rules! versioned {
-    ($($type:ty: $prefix:ident, $layout:ident, $features:expr;)*) => {$(
-        impl Versioned for $type {
-            const PREFIX: Prefix = Prefix::$prefix;
-            const FORMAT_2: &'static Layout = &layouts::$layout;
+impl Versioned for JournalEntry {
+    const PREFIX: Prefix = Prefix::Record;
+    const FORMAT_2: Option<&'static Layout> = Some(&layouts::ENTRY);
 
-            fn required_format(&self) -> Option<Format> {
-                let features: fn(&Self) -> Vec<Feature> = $features;
-                features(self).into_iter().map(Feature::format).max().filter(|it| *it > Format::V3)
-            }
-        }
-    )*};
+    fn needs_newest_format(&self) -> bool {
+        matches!(self.record, Record::StudyUpgraded)
+    }
 }
 
-versioned! {
-    JournalEntry: Record, ENTRY, |entry| Feature::of_record(&entry.record);
-    ClusterRecord: Record, CLUSTER_RECORD, |record| match record {
-        ClusterRecord::Study { entry, .. } => Feature::of_record(&entry.record),
-        _ => Vec::new(),
-    };
-    Message: Message, MESSAGE, |message| match message {
-        Message::Order(_, LeaderMessage::Start { start, .. }) if start.revision.is_some() => {
-            vec![Feature::Revisions]
-        }
-        _ => Vec::new(),
-    };
-    Creation: Magic, CREATION, Feature::of_creation;
-    Config: Magic, CONFIG, |_| Vec::new();
-    Event: Magic, EVENT, Feature::of_event;
-    (StudyId, UnitAttempt): Magic, UNIT_NOTE, |_| Vec::new();
+impl Versioned for ClusterRecord {
+    const PREFIX: Prefix = Prefix::Record;
+    const FORMAT_2: Option<&'static Layout> = Some(&layouts::CLUSTER_RECORD);
+
+    fn needs_newest_format(&self) -> bool {
+        matches!(self, Self::Study { entry, .. } if entry.needs_newest_format())
+    }
 }
 
-/// Encodes `value` for a reader of `format`. Optional fields that the format lacks are dropped. A
-/// variant that it lacks is written in a format that has it, which that reader reports as newer.
-pub fn encode<T: Versioned>(value: &T, format: Format) -> Vec<u8> {
-    let required = value.required_format();
-    let mut bytes = T::PREFIX.write(required.unwrap_or(Format::V3));
-    let body = bytes.len();
+impl Versioned for Message {
+    const PREFIX: Prefix = Prefix::Message;
+}
+
+impl Versioned for Creation {}
+impl Versioned for Config {}
+impl Versioned for Event {}
+impl Versioned for (StudyId, UnitAttempt) {}
+
+/// The bytes of `value`, behind the number of its format.
+pub fn encode<T: Versioned>(value: &T) -> Vec<u8> {
+    let format = if value.needs_newest_format() { FORMAT } else { PREVIOUS_FORMAT };
+    let mut bytes = T::PREFIX.write(format);
     minicbor::encode(value, &mut bytes).expect("writing to memory cannot fail");
-    if format > Format::V2 || required.is_some() {
-        return bytes;
-    }
-    format2::from_cbor(T::FORMAT_2, &bytes[body..], T::PREFIX.write(format)).unwrap_or(bytes)
-}
-
-/// The format of an encoded `T`, and the bytes after its prefix.
-///
-/// # Errors
-/// A newer format, or no valid prefix.
-pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError> {
-    match T::PREFIX.split(bytes).ok_or_else(|| malformed("too short"))? {
-        (found @ (0 | 1), _) => Err(malformed(format!("format {found}"))),
-        (found, body) if found <= Format::NEWEST as u16 => Ok((Format::at_most(found), body)),
-        (found, _) => Err(DecodeError::Newer { found }),
-    }
+    bytes
 }
 
 /// Decodes what [`encode()`] wrote, in any format.
@@ -190,9 +118,12 @@ pub fn split<T: Versioned>(bytes: &[u8]) -> Result<(Format, &[u8]), DecodeError>
 /// # Errors
 /// A newer format, or malformed bytes. Never panics.
 pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    match split::<T>(bytes)? {
-        (Format::V2, body) => from_cbor(&format2::to_cbor(T::FORMAT_2, body).map_err(malformed)?),
-        (_, body) => from_cbor(body),
+    let (found, body) = T::PREFIX.split(bytes).ok_or_else(|| malformed("no format number"))?;
+    match (found, T::FORMAT_2) {
+        (2, Some(layout)) => from_cbor(&format2::to_cbor(layout, body).map_err(malformed)?),
+        (..=2, _) => Err(malformed(format!("format {found}"))),
+        (3..=FORMAT, _) => from_cbor(body),
+        _ => Err(DecodeError::Newer { found }),
     }
 }
 

@@ -53,21 +53,23 @@ mod visits;
 mod wall_clock;
 
 pub use ask_tell::{AskTell, Outcome};
-pub use bounds::{Bounds, CheckpointToCopy, LARGE_STATE_BYTES};
+pub use bounds::{Bounds, CheckpointToCopy};
 pub use command::{Command, Start};
-pub use control::PAUSE_MILLIS_MAX;
+pub(crate) use control::PAUSE_MILLIS_MAX;
 pub use decisions::{DecisionMismatch, check_decisions, first_config};
 pub use event::{Event, UnitAttempt};
-pub use exclusions::QUARANTINE_MILLIS;
-pub use full_nodes::FULL_MILLIS;
+#[cfg(test)]
+pub(crate) use full_nodes::FULL_MILLIS;
 pub(crate) use mirrored::Mirrored;
 pub use mirrored::MirroredBlobs;
 pub use preemption::SlotWait;
 pub(crate) use preemption::Tenant;
-pub use results::{KILLS_MAX, PANICS_MAX, UNUSABLE_MAX};
-pub use running::LEASE_MILLIS_MAX;
+#[cfg(test)]
+pub(crate) use results::{PANICS_MAX, UNUSABLE_MAX};
+pub(crate) use running::LEASE_MILLIS_MAX;
 pub(crate) use stalls::DownloadStatus;
-pub use stalls::STALL_MILLIS_MAX;
+#[cfg(test)]
+pub(crate) use stalls::STALL_MILLIS_MAX;
 
 use crate::hop::Planner;
 use crate::ids::{Digest, NodeId, Seq, SlotId, Term, Timestamp, TrialId};
@@ -96,8 +98,6 @@ use searcher::Searcher;
 use stalls::Stalls;
 use std::collections::{BTreeMap, BTreeSet};
 use wall_clock::WallClock;
-
-pub use crate::deprecated::engine::*;
 
 /// The engine of one study under one term. Each component keeps its own invariants, and the
 /// engine's methods pass events between them.
@@ -140,6 +140,8 @@ pub struct Engine {
     full_nodes: FullNodes,
     /// The nodes whose numerics class is not that of this term.
     other_classes: BTreeMap<NodeId, Digest>,
+    /// Some node runs the previous release.
+    has_outdated_nodes: bool,
 }
 
 impl Engine {
@@ -171,6 +173,7 @@ impl Engine {
             exclusions: Exclusions::default(),
             longest_failure_millis: 0,
             other_classes: BTreeMap::new(),
+            has_outdated_nodes: false,
             active_trials: ActiveTrials::default(),
             costs: Costs::default(),
             stalls: Stalls::new(now),
@@ -210,7 +213,7 @@ impl Engine {
     pub fn wake_at(&self) -> Option<Timestamp> {
         let always =
             [self.running.next_expiry(), self.full_nodes.next(), self.control.next_deadline()];
-        let open = (self.accepts_units() && self.control.unaccepted_edit.is_none()).then(|| {
+        let open = (self.accepts_units() && !self.is_held()).then(|| {
             let has_nodes = !self.view.is_empty();
             let missing = if has_nodes { self.active_trials.next_missing() } else { None };
             [
@@ -243,35 +246,39 @@ impl Engine {
     }
 
     /// The number of running units.
-    pub fn running_len(&self) -> usize {
+    pub(crate) fn running_len(&self) -> usize {
         self.running.len()
     }
 
     /// The unit that is running on a slot.
-    pub fn running_on(&self, slot: SlotId) -> Option<&UnitAttempt> {
+    pub(crate) fn running_on(&self, slot: SlotId) -> Option<&UnitAttempt> {
         self.running.get(slot).map(|assignment| &assignment.attempt)
     }
 
     /// The running units, ordered by slot, each with the time of its assignment.
-    pub fn running_since(&self) -> impl Iterator<Item = (&UnitAttempt, Timestamp)> {
+    pub(crate) fn running_since(&self) -> impl Iterator<Item = (&UnitAttempt, Timestamp)> {
         self.running.all().map(|assignment| (&assignment.attempt, assignment.started))
     }
 
     /// The checkpoints that must be kept.
-    pub fn kept_states(&self) -> impl Iterator<Item = Digest> {
+    pub(crate) fn kept_states(&self) -> impl Iterator<Item = Digest> {
         self.checkpoints.needed()
     }
 
     fn apply_event(&mut self, event: Event) {
         match event {
-            Event::NodeJoined { node, boot, offer } => self.node_joined(node, boot, offer),
+            Event::NodeJoined { node, incarnation_number, offer } => {
+                self.node_joined(node, incarnation_number, offer)
+            }
             Event::NodeSuspected(node) => self.change_node(node, |view| view.suspect(node)),
             Event::NodeTrusted(node) => self.change_node(node, |view| view.trust(node)),
             Event::NodeDraining(node) => {
                 self.change_node(node, |view| view.drain(node));
                 self.shorten_units(Some(node));
             }
-            Event::NodeLeft { node, boot } => self.node_left(node, boot),
+            Event::NodeLeft { node, incarnation_number } => {
+                self.node_left(node, incarnation_number)
+            }
             Event::SlotLost(slot) => self.slot_lost(slot),
             Event::StateStored { node, state } => self.state_stored(node, state),
             Event::UnitRunning(attempt) => self.unit_running(attempt),
@@ -286,22 +293,22 @@ impl Engine {
             }
             Event::ResumeRequested => self.resume(),
             Event::CancelRequested => self.control.cancel(),
-            Event::ConfigWanted(config) => {
+            Event::ConfigRequested(config) => {
                 self.record(Record::ConfigEnqueued { config, key: None })
             }
-            Event::BudgetWanted(budget) => self.change_budget(budget, None),
+            Event::BudgetRequested(budget) => self.change_budget(budget, None),
             Event::Once(key, _) if self.study.idempotency_keys.contains(&key) => {}
             Event::Once(key, event) => match *event {
-                Event::ConfigWanted(config) => {
+                Event::ConfigRequested(config) => {
                     self.record(Record::ConfigEnqueued { config, key: Some(key) })
                 }
-                Event::BudgetWanted(budget) => self.change_budget(budget, Some(key)),
-                Event::SteeringWanted(trial, steering) => self.steer(trial, steering, Some(key)),
+                Event::BudgetRequested(budget) => self.change_budget(budget, Some(key)),
+                Event::SteeringRequested(trial, steering) => self.steer(trial, steering, Some(key)),
                 event => self.apply_event(event),
             },
-            Event::RetryWanted(trials) => self.retry(&trials),
-            Event::RevisionWanted(revised) => self.revise(revised),
-            Event::SteeringWanted(trial, steering) => self.steer(trial, steering, None),
+            Event::RetryRequested(trials) => self.retry(&trials),
+            Event::RevisionRequested(revised) => self.revise(revised),
+            Event::SteeringRequested(trial, steering) => self.steer(trial, steering, None),
             Event::Ticked => {
                 self.stop_overdue_units();
                 self.expire_leases();

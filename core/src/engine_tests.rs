@@ -47,6 +47,8 @@ mod succession;
 mod time_limits;
 #[path = "engine_tests/unequal.rs"]
 mod unequal;
+#[path = "engine_tests/upgrade.rs"]
+mod upgrade;
 
 use super::*;
 use crate::ids::{Fence, NodeId};

@@ -30,10 +30,10 @@ use slots::Slots;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The [`Candidate::since`] of a trial whose unit was lost with its node: first in the queue.
-pub const URGENT: u64 = 0;
+pub(crate) const URGENT: u64 = 0;
 
 /// From this [`Candidate::since`] on, a trial is deferred, because its unit has failed repeatedly.
-pub const DEFERRED: u64 = 1 << 32;
+pub(crate) const DEFERRED: u64 = 1 << 32;
 
 /// Limits how many eligible trials or nodes are compared.
 const COMPARED_MAX: usize = 16;
@@ -160,7 +160,7 @@ impl Planner {
     }
 
     /// An idle slot of a node that takes units.
-    pub fn idle_slot(&self, node: NodeId) -> Option<SlotId> {
+    pub(crate) fn idle_slot(&self, node: NodeId) -> Option<SlotId> {
         self.slots.first_idle(node)
     }
 
@@ -170,12 +170,12 @@ impl Planner {
     }
 
     /// The lowest-numbered trial that waits for a slot.
-    pub fn first_ready(&self) -> Option<TrialId> {
+    pub(crate) fn first_ready(&self) -> Option<TrialId> {
         self.ready.candidates().next().map(|candidate| candidate.trial)
     }
 
     /// The ready trials whose newest checkpoint is on `node`.
-    pub fn placed_on(&self, node: NodeId) -> Vec<TrialId> {
+    pub(crate) fn placed_on(&self, node: NodeId) -> Vec<TrialId> {
         let all = self.ready.candidates().chain(self.incoming.values());
         let placed = all.filter(|candidate| candidate.place == Some(node));
         placed.map(|candidate| candidate.trial).collect()
@@ -183,7 +183,7 @@ impl Planner {
 
     /// Marks a slot as busy for an expected `millis`, such as with a unit that the planner did not
     /// assign.
-    pub fn occupy(&mut self, slot: SlotId, millis: f64, now: Timestamp) {
+    pub(crate) fn occupy(&mut self, slot: SlotId, millis: f64, now: Timestamp) {
         for step in self.slots.occupy(slot, millis, now) {
             if self.ready.has_trial_for(step) {
                 self.slots.wake_for_step(step);
@@ -200,7 +200,12 @@ impl Planner {
 
     /// Notes that a node has joined or left, or that its slots, data or status have changed. New
     /// slots count as idle since `idle_since`.
-    pub fn node_changed(&mut self, node: NodeId, idle_since: Timestamp, situation: &Situation<'_>) {
+    pub(crate) fn node_changed(
+        &mut self,
+        node: NodeId,
+        idle_since: Timestamp,
+        situation: &Situation<'_>,
+    ) {
         let member = situation.view.node(node).filter(|node| node.takes_units());
         let open = member.map_or(0, |node| node.offer.slots);
         self.slots.open(node, open, idle_since, situation.now);
@@ -266,7 +271,7 @@ impl Planner {
 
     /// [`Planner::next`] for trials that will keep their slot, so that waiting for a particular
     /// node never pays: the first in the queue starts on the node with the most idle slots.
-    pub fn next_in_line(&mut self, situation: &Situation<'_>) -> Option<Assignment> {
+    pub(crate) fn next_in_line(&mut self, situation: &Situation<'_>) -> Option<Assignment> {
         self.queue_incoming(situation);
         let choices = situation.view.nodes().filter_map(|(id, node)| {
             let slot = self.slots.first_idle(id)?;
@@ -350,7 +355,7 @@ impl Planner {
 }
 
 /// The rotation: partitions in a cycle that starts at `trial mod partitions`.
-pub fn rotation_order(trial: TrialId, partitions: u32) -> impl Iterator<Item = PartitionId> {
+pub(crate) fn rotation_order(trial: TrialId, partitions: u32) -> impl Iterator<Item = PartitionId> {
     let start = trial.0 % partitions.max(1);
     (0..partitions).map(move |offset| PartitionId((start + offset) % partitions))
 }

@@ -45,7 +45,7 @@ fn require(number: u8, holds: bool, detail: impl FnOnce() -> String) -> Result<(
 
 /// Watches one engine.
 #[derive(Debug, Clone)]
-pub struct Auditor {
+pub(crate) struct Auditor {
     shape: EpochShape,
     /// The incarnation number and offer of each node.
     nodes: BTreeMap<NodeId, (u64, Offer)>,
@@ -58,7 +58,7 @@ pub struct Auditor {
 
 impl Auditor {
     /// An auditor of an engine that takes over `study` with `recorded` durable records.
-    pub fn new(study: &Study, recorded: Seq) -> Self {
+    pub(crate) fn new(study: &Study, recorded: Seq) -> Self {
         Self {
             shape: EpochShape { partitions: study.partitions(), visits: study.visits_per_epoch() },
             nodes: BTreeMap::new(),
@@ -71,12 +71,14 @@ impl Auditor {
     }
 
     /// Checks an event that the engine receives.
-    pub fn observe_event(&mut self, event: &Event) -> Result<(), Violation> {
+    pub(crate) fn observe_event(&mut self, event: &Event) -> Result<(), Violation> {
         match event {
-            Event::NodeJoined { node, boot: incarnation, offer } => {
+            Event::NodeJoined { node, incarnation_number: incarnation, offer } => {
                 self.join(*node, *incarnation, offer)
             }
-            Event::NodeLeft { node, boot: incarnation } => self.leave(*node, *incarnation),
+            Event::NodeLeft { node, incarnation_number: incarnation } => {
+                self.leave(*node, *incarnation)
+            }
             Event::SlotLost(slot) => self.running.end(*slot),
             Event::UnitFinished(attempt, _) | Event::UnitFailed(attempt, _)
                 if self.running.on(attempt.slot) == Some(attempt) =>
@@ -111,14 +113,14 @@ impl Auditor {
     }
 
     /// Checks the adoption of a unit that an earlier leader started.
-    pub fn adopt(&mut self, attempt: &UnitAttempt) -> Result<(), Violation> {
+    pub(crate) fn adopt(&mut self, attempt: &UnitAttempt) -> Result<(), Violation> {
         self.check_placement(attempt)?;
         self.running.start(*attempt);
         Ok(())
     }
 
     /// Notes that a node's copy of some data is unusable.
-    pub fn lose_data(&mut self, node: NodeId, step: UnitStep) {
+    pub(crate) fn lose_data(&mut self, node: NodeId, step: UnitStep) {
         if let Some((_, offer)) = self.nodes.get_mut(&node) {
             match step {
                 UnitStep::Train(partition) => drop(offer.partitions.remove(&partition)),
@@ -128,7 +130,7 @@ impl Auditor {
     }
 
     /// Checks a record that the engine has decided.
-    pub fn observe_entry(&mut self, entry: &JournalEntry) -> Result<(), Violation> {
+    pub(crate) fn observe_entry(&mut self, entry: &JournalEntry) -> Result<(), Violation> {
         let seq = self.next;
         self.next = Seq(seq.0 + 1);
         match &entry.record {
@@ -172,13 +174,13 @@ impl Auditor {
     }
 
     /// Notes that record `seq` has started or reopened trials that already have checkpoints.
-    pub fn activate_trials(&mut self, study: &Study, seq: Seq) {
+    pub(crate) fn activate_trials(&mut self, study: &Study, seq: Seq) {
         self.is_paused_or_ended = study.phase != Phase::Running;
         self.accounts.open_others(study, seq);
     }
 
     /// Checks a command that the engine emits.
-    pub fn observe_command(&mut self, command: &Command) -> Result<(), Violation> {
+    pub(crate) fn observe_command(&mut self, command: &Command) -> Result<(), Violation> {
         match command {
             Command::StartUnit(start) => self.check_start(start),
             Command::ReleaseState(state) => self.check_release(state),

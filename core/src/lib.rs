@@ -2,20 +2,17 @@
 //!
 //! Nothing here reads a clock, draws randomness, touches a file or runs a task. Time and events
 //! come in as arguments, commands and journal records come out, and replay is a fold over records.
-//! See `ARCHITECTURE.md` for the map.
+//! See `ARCHITECTURE.md` for the map. Only the names in `docs/rust.md` and its example are stable.
 
 pub mod cluster;
-#[doc(hidden)]
-pub mod compat;
 pub mod constraint;
 pub mod curve;
 mod deadlines;
-mod deprecated;
 pub mod encoding;
 pub mod engine;
 pub mod hop;
 pub mod ids;
-pub mod invariants;
+mod invariants;
 pub mod membership;
 pub mod memory;
 pub mod models;
@@ -32,6 +29,7 @@ pub mod simulation;
 pub mod space;
 pub mod spec;
 mod statistics;
+pub mod stored;
 pub mod study;
 #[cfg(test)]
 mod testing;

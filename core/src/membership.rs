@@ -4,10 +4,7 @@
 use crate::ids::{NodeId, PartitionId, SlotId};
 use crate::unit::UnitStep;
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-
-pub use crate::deprecated::membership::*;
 
 /// Whether a node accepts new units, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,7 +20,7 @@ pub enum NodeStatus {
 }
 
 /// The slots and data that a node offers to a study.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Offer {
     /// Number of slots.
     #[n(0)]
@@ -61,7 +58,7 @@ impl Offer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
     /// The incarnation number, which increases with every start of the process.
-    pub boot: u64,
+    pub incarnation_number: u64,
     pub standing: NodeStatus,
     pub offer: Offer,
     /// The study does not use it at present: it is quarantined, or too slow.
@@ -70,7 +67,7 @@ pub struct Node {
 
 impl Node {
     /// Whether new units may be sent to it.
-    pub fn takes_units(&self) -> bool {
+    pub(crate) fn takes_units(&self) -> bool {
         self.is_open() && !self.excluded
     }
 
@@ -80,8 +77,10 @@ impl Node {
     }
 
     /// Whether it is alive, with exactly this incarnation and offer.
-    pub(crate) fn is_alive_with(&self, boot: u64, offer: &Offer) -> bool {
-        self.standing == NodeStatus::Alive && self.boot == boot && self.offer == *offer
+    pub(crate) fn is_alive_with(&self, incarnation_number: u64, offer: &Offer) -> bool {
+        self.standing == NodeStatus::Alive
+            && self.incarnation_number == incarnation_number
+            && self.offer == *offer
     }
 
     /// How many slots it has for new units.
@@ -105,15 +104,16 @@ pub struct ClusterView {
 impl ClusterView {
     /// Adds a node, or replaces its offer. Returns false, and does nothing, for a stale
     /// incarnation.
-    pub fn join(&mut self, id: NodeId, boot: u64, offer: Offer) -> bool {
-        let is_current = self.nodes.get(&id).is_none_or(|node| node.boot <= boot);
+    pub fn join(&mut self, id: NodeId, incarnation_number: u64, offer: Offer) -> bool {
+        let is_current =
+            self.nodes.get(&id).is_none_or(|node| node.incarnation_number <= incarnation_number);
         if is_current {
             self.remove(id);
             for (step, rank) in offer.data() {
                 self.holders.entry(step).or_default().insert((rank, id));
             }
             let excluded = self.excluded.contains(&id);
-            let node = Node { boot, standing: NodeStatus::Alive, offer, excluded };
+            let node = Node { incarnation_number, standing: NodeStatus::Alive, offer, excluded };
             self.slots += node.open_slots();
             self.nodes.insert(id, node);
         }
@@ -121,8 +121,8 @@ impl ClusterView {
     }
 
     /// Removes this incarnation of a node. `None` if the node is unknown or in another incarnation.
-    pub fn leave(&mut self, id: NodeId, boot: u64) -> Option<Node> {
-        self.nodes.get(&id).filter(|node| node.boot == boot)?;
+    pub fn leave(&mut self, id: NodeId, incarnation_number: u64) -> Option<Node> {
+        self.nodes.get(&id).filter(|node| node.incarnation_number == incarnation_number)?;
         self.remove(id)
     }
 
@@ -166,7 +166,7 @@ impl ClusterView {
     }
 
     /// A node's heartbeats are late. One that takes no units anyway stays as it is.
-    pub fn suspect(&mut self, id: NodeId) {
+    pub(crate) fn suspect(&mut self, id: NodeId) {
         self.change_status(id, NodeStatus::Alive, NodeStatus::Suspected);
     }
 
@@ -192,7 +192,7 @@ impl ClusterView {
     }
 
     /// Forgets a node's copy of the data of `step`, because it is unusable.
-    pub fn drop_data(&mut self, id: NodeId, step: UnitStep) {
+    pub(crate) fn drop_data(&mut self, id: NodeId, step: UnitStep) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(rank) = node.offer.rank(step) else { return };
         match step {
@@ -225,7 +225,7 @@ impl ClusterView {
     }
 
     /// The total slots of the nodes that accept units.
-    pub fn slots_len(&self) -> usize {
+    pub(crate) fn slots_len(&self) -> usize {
         self.slots
     }
 
@@ -236,7 +236,7 @@ impl ClusterView {
     }
 
     /// Whether a known node has this slot, whatever its status.
-    pub fn has_slot(&self, slot: SlotId) -> bool {
+    pub(crate) fn has_slot(&self, slot: SlotId) -> bool {
         self.nodes.get(&slot.node).is_some_and(|node| slot.index < node.offer.slots)
     }
 
@@ -257,14 +257,14 @@ impl ClusterView {
     }
 
     /// Like [`ClusterView::holders`], starting at `rank`.
-    pub fn holders_from(&self, step: UnitStep, rank: u32) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn holders_from(&self, step: UnitStep, rank: u32) -> impl Iterator<Item = NodeId> {
         let holders = self.holders.get(&step).into_iter();
         let ranked = holders.flat_map(move |holders| holders.range((rank, NodeId(0))..));
         ranked.map(|(_, id)| *id).filter(|id| self.nodes.get(id).is_some_and(Node::takes_units))
     }
 
     /// How many nodes hold the data of `step`, whatever their status.
-    pub fn holders_len(&self, step: UnitStep) -> usize {
+    pub(crate) fn holders_len(&self, step: UnitStep) -> usize {
         self.holders.get(&step).map_or(0, BTreeSet::len)
     }
 }

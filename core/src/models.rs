@@ -2,14 +2,13 @@
 
 use crate::value::{Config, Value};
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 
 /// The setting that names the family of a trial's model. It is fixed or searched like any other.
 pub const FAMILY: &str = "family";
 
 /// The fixed settings of each family, including its defaults. Empty if the study searches settings
 /// that Wallaby does not interpret.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Models(pub Vec<Config>);
 

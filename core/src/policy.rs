@@ -13,10 +13,9 @@ mod population;
 pub(crate) mod promotion;
 mod quotas;
 
-use crate::compat::{Rule, Rules};
 use crate::ids::{Epoch, TrialId};
 use crate::record::Decision;
-use crate::spec::{Inputs, PolicyKind, Search};
+use crate::spec::{PolicyKind, Search};
 use crate::study::Study;
 use crate::study::standings::Standing;
 use crate::trial::Trial;
@@ -82,12 +81,6 @@ pub trait Policy: Send + Sync {
     fn decidable(&self, _study: &Study, _trials: u32, waiting: &BTreeSet<TrialId>) -> Vec<TrialId> {
         waiting.iter().copied().collect()
     }
-
-    /// The waiting trial that a free slot resumes instead of starting a new one. If the slot
-    /// `is_spare`, it would otherwise stay idle; that may only turn `None` into a trial.
-    fn next_to_resume(&self, _study: &Study, _is_spare: bool) -> Option<TrialId> {
-        None
-    }
 }
 
 /// The policy of a search.
@@ -104,15 +97,7 @@ pub fn policy(search: &Search) -> Box<dyn Policy> {
         PolicyKind::Hyperband { min_epochs, eta, epochs, trials } => {
             Box::new(Halving::hyperband(min_epochs, eta, epochs).scaled_to(trials))
         }
-        PolicyKind::Auto { min_epochs, .. } if search.promotion.is_some() => {
-            Box::new(promotion::PauseAtRungs { min_epochs })
-        }
-        PolicyKind::Auto { min_epochs, cohort }
-            if inputs == Inputs::Arrived && Rules::of_search(search).has(Rule::ParallelSearch) =>
-        {
-            Box::new(auto::AsynchronousAuto(Auto { min_epochs, cohort }))
-        }
-        PolicyKind::Auto { min_epochs, cohort } => Box::new(Auto { min_epochs, cohort }),
+        PolicyKind::Auto { min_epochs, .. } => Box::new(promotion::PauseAtRungs { min_epochs }),
         PolicyKind::Asha { min_epochs, eta } => Box::new(Asha { min_epochs, eta }),
         PolicyKind::Population { size, interval, explore } => {
             Box::new(Population { size, interval, explore })

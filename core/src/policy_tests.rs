@@ -197,10 +197,10 @@ fn the_median_of_an_even_count_is_the_midpoint() {
 }
 
 /// The verdicts on a cohort whose trials have these `loss` and `size` after one epoch.
-fn verdicts_by_front(kind: PolicyKind, by_front: Option<bool>, results: &[[f64; 2]]) -> String {
+fn verdicts_by_front(kind: PolicyKind, results: &[[f64; 2]]) -> String {
     let mut creation = creation(99, 99, 1);
     let size = crate::spec::Objective { metric: "size".to_owned(), direction: Direction::Minimize };
-    (creation.spec.others, creation.spec.search.prunes_by_front) = (vec![size], by_front);
+    creation.spec.others = vec![size];
     let mut records: Vec<Record> = (0..results.len() as u32).map(proposed).collect();
     for (trial, [loss, size]) in (0..).zip(results) {
         for mut record in epoch_of(trial, 1, 1, *loss) {
@@ -216,12 +216,11 @@ fn verdicts_by_front(kind: PolicyKind, by_front: Option<bool>, results: &[[f64; 
 }
 
 #[test]
-fn pareto_pruning_keeps_the_front_and_stored_studies_keep_their_rule() {
+fn pareto_pruning_keeps_the_front() {
     // The front is 0, 3 and 5; the last has the worst loss of all.
     let results = [[1.0, 8.0], [2.0, 9.0], [3.0, 9.5], [4.0, 4.0], [5.0, 5.0], [9.0, 1.0]];
     for kind in [ASHA, MEDIAN, PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 6 }] {
-        assert_eq!(verdicts_by_front(kind, Some(true), &results), "+--+-+", "{kind:?}");
-        assert_eq!(verdicts_by_front(kind, None, &results), "+++---", "{kind:?}");
+        assert_eq!(verdicts_by_front(kind, &results), "+--+-+", "{kind:?}");
     }
 }
 
@@ -229,6 +228,6 @@ fn pareto_pruning_keeps_the_front_and_stored_studies_keep_their_rule() {
 fn halving_keeps_the_extremes_of_a_large_front_and_the_median_rule_keeps_all() {
     let results = [[2.0, 3.0], [1.0, 4.0], [4.0, 1.0], [3.0, 2.0]];
     let halving = PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 4 };
-    assert_eq!(verdicts_by_front(halving, Some(true), &results), "-++-");
-    assert_eq!(verdicts_by_front(MEDIAN, Some(true), &results), "++++");
+    assert_eq!(verdicts_by_front(halving, &results), "-++-");
+    assert_eq!(verdicts_by_front(MEDIAN, &results), "++++");
 }

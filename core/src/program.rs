@@ -15,11 +15,9 @@ use std::collections::BTreeMap;
 pub const FOLDER: &str = "folder";
 
 /// The setting that says whether a restarted program continues from its files.
-#[doc(hidden)]
 pub const RESUMES: &str = "resumes";
 
 /// The setting for the number of epochs in a full trial.
-#[doc(hidden)]
 pub const SCHEDULE_EPOCHS: &str = "schedule_epochs";
 
 /// Default time between SIGTERM and SIGKILL, in seconds.
@@ -46,37 +44,21 @@ pub struct ProgramSpec {
     /// Set if the function defines the search space as it runs.
     #[n(4)]
     pub dynamic: Option<Dynamic>,
-    /// A printed metric must come from one series of lines. Studies stored by 0.3 lack this, and keep
-    /// its rule, under which the last of several similar lines wins.
-    #[n(5)]
-    pub single_source: Option<bool>,
     /// Each trial gets a working directory of its own.
     #[n(6)]
     pub private_directory: Option<bool>,
-    /// See [`Rule::ExactResume`](crate::compat::Rule::ExactResume).
-    #[n(7)]
-    pub exact_resume: Option<bool>,
-    /// See [`Rule::Snapshots`](crate::compat::Rule::Snapshots).
-    #[n(8)]
-    pub snapshots: Option<bool>,
     /// Set if epochs are marks on the program's own counter, instead of its reports.
     #[n(9)]
     pub progress: Option<ProgressAxis>,
     /// The glob pattern of the file that has the metrics.
     #[n(10)]
     pub metrics_file: Option<String>,
-    /// See [`Rule::CompleteState`](crate::compat::Rule::CompleteState).
-    #[n(11)]
-    pub complete_state: Option<bool>,
     /// The suffixes of files that belong to the shard before them, such as an index.
     #[n(12)]
     pub companions: Option<Vec<String>>,
     /// The function or command trains on the study's partitions.
     #[n(13)]
     pub function_hops: Option<bool>,
-    /// See [`Rule::TrialContract`](crate::compat::Rule::TrialContract).
-    #[n(14)]
-    pub trial_contract: Option<bool>,
 }
 
 /// A program's own measure of its progress, such as steps or tokens.
@@ -102,7 +84,6 @@ impl ProgressAxis {
 
 /// Where a restarted program continues: the value of `model.resumes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Resume {
     /// It starts over.
     Never,
@@ -185,7 +166,7 @@ pub struct History {
     /// For a trial that runs its own pruner.
     #[n(7)]
     pub peers: Option<Box<Peers>>,
-    /// Set for every training unit of a study with [`Rule::Visits`](crate::compat::Rule::Visits).
+    /// Set for every training unit of a study that trains in visits.
     #[n(8)]
     pub route: Option<Box<Route>>,
     /// Another study needs the slot: the process gets SIGTERM as soon as that costs it no progress.
@@ -264,7 +245,7 @@ pub struct ProgramOutput {
     /// that are written together tie in some runs only, so this is kept out of the checkpoint's hash.
     #[n(8)]
     pub file_order: Option<Vec<u32>>,
-    /// The checkpoint is a snapshot: the epoch is not over, and its unit runs again. Format 7.
+    /// The checkpoint is a snapshot: the epoch is not over, and its unit runs again.
     #[n(9)]
     pub is_snapshot: Option<bool>,
     /// The checkpoint's files were not saved together with its metrics.
@@ -277,7 +258,7 @@ pub struct ProgramOutput {
     /// The program's own counters at that report.
     #[n(12)]
     pub position: Option<Position>,
-    /// The trial's reports are no learning curve, so its last one ranks it. Format 11, as are the rest.
+    /// The trial's reports are no learning curve, so its last one ranks it.
     #[n(13)]
     pub ranks_last: Option<bool>,
     /// This is the last epoch, but the program has not succeeded: one more unit says how it ends.

@@ -28,7 +28,7 @@ impl Random {
     }
 
     /// True with this probability.
-    pub fn bernoulli(&mut self, probability: f64) -> bool {
+    pub(crate) fn bernoulli(&mut self, probability: f64) -> bool {
         self.uniform() < probability
     }
 

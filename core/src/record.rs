@@ -13,7 +13,7 @@ pub use manifest::{Blob, Manifest, Shard, Shards, StorePrefixes};
 pub use steering::{Origin, Steering};
 
 use crate::curve::CurvePart;
-use crate::encoding::{self, Format};
+use crate::encoding::{self, FORMAT};
 use crate::ids::{Digest, Epoch, Fence, NodeId, SlotId, Term, Timestamp, TrialId};
 use crate::program::Annotations;
 use crate::spec::{Budget, Spec};
@@ -21,17 +21,11 @@ use crate::trouble::Others;
 use crate::unit::{Failure, Unit, UnitOutput};
 use crate::value::Config;
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use thiserror::Error;
 
-pub use crate::deprecated::record::*;
-
-/// The version of the record format that this build writes and reads.
-pub const FORMAT: u16 = Format::NEWEST as u16;
-
 /// A record and the time at which it was decided.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct JournalEntry {
     /// The time on the leader's clock.
     #[n(0)]
@@ -41,7 +35,7 @@ pub struct JournalEntry {
 }
 
 /// Everything that can happen to a study, in the past tense.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum Record {
     /// The first record of every journal.
     #[n(0)]
@@ -69,13 +63,11 @@ pub enum Record {
         /// untrained.
         #[n(2)]
         from: Option<(TrialId, Epoch)>,
-        /// Set if it repeats or clones an earlier trial. Format 6.
+        /// Set if it repeats or clones an earlier trial.
         #[n(3)]
-        #[serde(skip)]
         origin: Option<Origin>,
-        /// How far it trains at first, if `auto` plans that. Format 11.
+        /// How far it trains at first, if `auto` plans that.
         #[n(4)]
-        #[serde(skip)]
         leg: Option<Leg>,
     },
     /// A user enqueued this configuration to be tried next.
@@ -86,7 +78,6 @@ pub enum Record {
         config: Config,
         /// The idempotency key of the request, if it had one.
         #[n(1)]
-        #[serde(skip)]
         key: Option<Digest>,
     },
     /// The study's budget was raised or lowered.
@@ -97,7 +88,6 @@ pub enum Record {
         budget: Budget,
         /// The idempotency key of the request, if it had one.
         #[n(1)]
-        #[serde(skip)]
         key: Option<Digest>,
     },
     /// A unit finished and its result counts.
@@ -114,9 +104,8 @@ pub enum Record {
         epoch: Epoch,
         #[n(2)]
         decision: Decision,
-        /// How far a trial that `auto` has promoted trains next. Format 11.
+        /// How far a trial that `auto` has promoted trains next.
         #[n(3)]
-        #[serde(skip)]
         leg: Option<Leg>,
     },
     /// An attempt at a unit failed.
@@ -131,12 +120,11 @@ pub enum Record {
         slot: SlotId,
         #[n(3)]
         failure: Failure,
-        /// If the unit was lost: how other nodes fared at the time.
+        /// Unused, but a node of protocol 14 requires it.
         #[n(4)]
         others: Others,
         /// What its function had added to the trial by then.
         #[n(5)]
-        #[serde(skip)]
         annotations: Option<Annotations>,
     },
     /// A trial's newer checkpoints are lost; it resumes from an older one.
@@ -150,14 +138,8 @@ pub enum Record {
         /// How many partitions of that epoch stay visited.
         #[n(2)]
         visited: u32,
-        /// Set if that checkpoint is older than the recent ones that format 3 allows. Format 4, or
-        /// format 5 if it is mid-epoch.
-        #[n(3)]
-        #[serde(skip)]
-        to_old_replica: Option<bool>,
-        /// The number of the snapshot in that epoch, if it resumes from one. Format 7.
+        /// The number of the snapshot in that epoch, if it resumes from one.
         #[n(4)]
-        #[serde(skip)]
         snapshot: Option<u32>,
     },
     /// A trial will not run again.
@@ -189,10 +171,10 @@ pub enum Record {
         #[n(0)]
         trial: TrialId,
     },
-    /// A user accepted changed code or another search space. Format 4.
+    /// A user accepted changed code or another search space.
     #[n(14)]
     StudyRevised(#[n(0)] Box<Creation>),
-    /// An unfinished trial moved to the current code. Format 4.
+    /// An unfinished trial moved to the current code.
     #[n(15)]
     TrialRevised {
         #[n(0)]
@@ -202,7 +184,6 @@ pub enum Record {
         fence: Fence,
     },
     /// A user steered a trial. A stop is followed by the trial's end, and a clone by its proposal.
-    /// Format 6.
     #[n(16)]
     TrialSteered {
         #[n(0)]
@@ -211,26 +192,24 @@ pub enum Record {
         steering: Steering,
         /// The idempotency key of the request, if it had one.
         #[n(2)]
-        #[serde(skip)]
         key: Option<Digest>,
     },
-    /// The caller of an ask-and-tell study chose its sampler. Format 6.
+    /// The caller of an ask-and-tell study chose its sampler.
     #[n(17)]
     SearchChanged(#[n(0)] CallerSearch),
-    /// The caller of an ask-and-tell study gave a trial hyperparameters or attributes. Format 6.
+    /// The caller of an ask-and-tell study gave a trial hyperparameters or attributes.
     #[n(18)]
     TrialAnnotated {
         #[n(0)]
         trial: TrialId,
         #[n(1)]
-        #[serde(skip)]
         annotations: Annotations,
     },
     /// An event from which the caller of an ask-and-tell study rebuilds its own view of it. Opaque
-    /// to core. Format 6.
+    /// to core.
     #[n(19)]
     CallerNoted(#[n(0)] String),
-    /// A running program made reports that end no epoch. Format 11.
+    /// A running program made reports that end no epoch.
     #[n(20)]
     CurveExtended {
         #[n(0)]
@@ -241,7 +220,7 @@ pub enum Record {
         #[n(2)]
         part: CurvePart,
     },
-    /// A program failed, and its folder was stored as it was then. Format 11.
+    /// A program failed, and its folder was stored as it was then.
     #[n(21)]
     FilesLeft {
         #[n(0)]
@@ -255,23 +234,27 @@ pub enum Record {
         #[n(3)]
         node: NodeId,
     },
-    /// `budget.trainings` pays for no further trial of the search. Format 11.
+    /// `budget.trainings` pays for no further trial of the search.
     #[n(22)]
     SearchEnded,
     /// The first trials have shown that the code has no learning curve. The study goes on with
-    /// [`Search::without_curves`](crate::spec::Search::without_curves). Format 11.
+    /// [`Search::without_curves`](crate::spec::Search::without_curves).
     #[n(23)]
     PruningDropped,
-    /// The ended study no longer stores the checkpoints of the trials that it does not keep. Format 11.
+    /// The ended study no longer stores the checkpoints of the trials that it does not keep.
     #[n(24)]
     StudyCleaned,
+    /// A study that an earlier release ran by other rules follows today's from here on.
+    #[n(25)]
+    StudyUpgraded,
 }
 
 /// The definition of a study.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct Creation {
     /// What is searched and how.
     #[n(0)]
+    #[cbor(with = "crate::stored::spec")]
     pub spec: Spec,
     /// The partitions and the validation rows.
     #[n(1)]
@@ -284,11 +267,9 @@ pub struct Creation {
     pub fingerprint: Digest,
     /// The dotted keys that the user set; the rest of `document` are defaults. `None` before format 3.
     #[n(4)]
-    #[serde(skip)]
     pub stated: Option<BTreeSet<String>>,
     /// `None` in the study's first definition.
     #[n(5)]
-    #[serde(skip)]
     pub revision: Option<Revision>,
 }
 
@@ -314,7 +295,7 @@ impl Creation {
 }
 
 /// The accepted result of a unit.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct Commit {
     #[n(0)]
     pub unit: Unit,
@@ -332,12 +313,11 @@ pub struct Commit {
     pub output: UnitOutput,
     /// The numerics class of its node, if that is not the class of the term.
     #[n(5)]
-    #[serde(skip)]
     pub numerics: Option<Digest>,
 }
 
 /// A policy's decision at an epoch boundary.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Decision {
     /// Keep training.
     #[n(0)]
@@ -348,7 +328,7 @@ pub enum Decision {
 }
 
 /// How a trial ended.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum TrialEnd {
     /// It ran all its epochs.
     #[n(0)]
@@ -368,7 +348,7 @@ pub enum TrialEnd {
 }
 
 /// Why a study is paused.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Pause {
     /// A user requested it.
     #[n(0)]
@@ -388,7 +368,7 @@ pub enum Pause {
 }
 
 /// Why a study ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Conclusion {
     /// All trials of the budget (or of the grid) have ended.
     #[n(0)]
@@ -429,7 +409,7 @@ pub enum DecodeError {
 impl JournalEntry {
     /// The bytes to store: see [`crate::encoding`].
     pub fn encode(&self) -> Vec<u8> {
-        encoding::encode(self, Format::NEWEST)
+        encoding::encode(self)
     }
 
     /// Reads what [`JournalEntry::encode`] wrote.

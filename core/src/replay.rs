@@ -70,20 +70,7 @@ impl<'a> Replay<'a> {
         self.play(&|_| None).outcome()
     }
 
-    /// Runs the study until its own budget is spent, and also returns its journal. `duration` gives a
-    /// configuration's epoch time in seconds, and a program exits after `length` epochs.
-    ///
-    /// # Panics
-    /// If the engine has broken an invariant.
-    pub fn run_to_end(
-        self,
-        duration: &'a dyn Fn(&Config) -> Option<f64>,
-        length: u32,
-    ) -> (Replayed, Vec<JournalEntry>) {
-        self.run_with_startup(duration, length, 0)
-    }
-
-    /// Like [`Replay::run_to_end`], for a program whose process takes this long to start.
+    /// Runs the whole study for a program whose process takes this long to start, and also returns its journal.
     ///
     /// # Panics
     /// If the engine has broken an invariant.
@@ -135,7 +122,7 @@ impl<'a> Replay<'a> {
             partitions: [(PartitionId(0), 0)].into(),
             validation: true,
         };
-        world.schedule(0, Event::NodeJoined { node: NODE, boot: 1, offer });
+        world.schedule(0, Event::NodeJoined { node: NODE, incarnation_number: 1, offer });
         while world.engine.study().phase == Phase::Running && world.step() {}
         world
     }

@@ -46,14 +46,12 @@ pub use sobol::{MAX_DIMENSIONS, Sobol};
 pub use spread::Spread;
 pub use tpe::Tpe;
 
-pub use crate::deprecated::search::*;
-
 /// How often a point that violates a constraint is redrawn.
 const DRAWS_MAX: u32 = 10_000;
 
 /// The default size of the initial design: trials that cover the space evenly before results are
 /// used.
-pub const INITIAL_DESIGN_SIZE: usize = 10;
+pub(crate) const INITIAL_DESIGN_SIZE: usize = 10;
 
 /// The inputs of one proposal.
 #[derive(Debug, Clone, Copy)]
@@ -121,13 +119,13 @@ impl Ask<'_> {
 
     /// Snaps a point to its configuration: discrete values move to the centre of their cell, and
     /// inactive parameters become NaN.
-    pub fn snapped(&self, point: &[f64]) -> Point {
+    pub(crate) fn snapped(&self, point: &[f64]) -> Point {
         self.space.point_of(&self.space.config_at(point))
     }
 
     /// The first configuration of `draw` that satisfies the constraints, `None` if there seems to be
     /// none.
-    pub fn first_permitted(&self, mut draw: impl FnMut(u32) -> Config) -> Option<Config> {
+    pub(crate) fn first_permitted(&self, mut draw: impl FnMut(u32) -> Config) -> Option<Config> {
         (0..DRAWS_MAX).map(&mut draw).find(|config| self.permits_config(config))
     }
 }

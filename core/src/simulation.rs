@@ -37,8 +37,6 @@ pub use study::StudyPlan;
 use std::collections::VecDeque;
 use thiserror::Error;
 
-pub use crate::deprecated::simulation::*;
-
 /// The default number of lines that a trace keeps.
 const TRACE_LINES: usize = 60;
 

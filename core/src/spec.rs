@@ -6,25 +6,24 @@ mod search;
 
 pub use check::{
     AUTO_COHORT, COHORT, CONCURRENCY, EPOCHS, ETA, GRID_MAX, LAGS, MIN_TRIALS, NAME_MAX,
-    OBJECTIVES_MAX, PARTITIONS, POPULATION, REPEATS, SpecError, TRAININGS, is_name,
+    OBJECTIVES_MAX, PARTITIONS, REPEATS, SpecError, TRAININGS, is_name,
 };
 pub use search::{
     Explore, Inputs, Known, LAG, PolicyKind, Promotion, SamplerKind, Search, UnprunedSearch,
 };
 
 use crate::constraint::Constraint;
+use crate::hop::Shuffle;
 use crate::models::Models;
-use crate::policy::Population;
+use crate::policy::{Auto, Population};
 use crate::program::{Dynamic, ProgramSpec};
 use crate::resources::Selector;
 use crate::space::Space;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-pub use crate::deprecated::spec::*;
-
 /// The specification of a study. With the data and the seed it determines the result.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct Spec {
     /// The study's name.
     #[n(0)]
@@ -55,40 +54,32 @@ pub struct Spec {
     pub order: PartitionOrder,
     /// Which of a trial's values ranks it; `None` for its best epoch.
     #[n(9)]
-    #[serde(skip)]
     pub ranking: Option<Ranking>,
     /// How many top trials keep their best checkpoints; `None` keeps only the winner's.
     #[n(10)]
-    #[serde(skip)]
     pub keep: Option<u32>,
-    /// `None` for built-in models, and before format 3.
+    /// `None` for built-in models.
     #[n(11)]
-    #[serde(skip)]
     pub program: Option<ProgramSpec>,
     /// `None` for the defaults.
     #[n(12)]
-    #[serde(skip)]
     pub scheduling: Option<Scheduling>,
     /// The most top trials that predictions average; `None` for the best one alone.
     #[n(13)]
-    #[serde(skip)]
     pub average: Option<u32>,
-    /// How many partitions a trial visits between two validations; `None` for all. Format 6.
+    /// How many partitions a trial visits between two validations; `None` for all.
     #[n(14)]
-    #[serde(skip)]
     pub partitions_per_epoch: Option<u32>,
-    /// See [`Rule::ShuffledOrder`](crate::compat::Rule::ShuffledOrder).
+    /// Set if each pass over the partitions has its own order, instead of one cycle.
     #[n(15)]
-    #[serde(skip)]
     pub shuffles_order: Option<bool>,
-    /// See [`Rule::TunedKernels`](crate::compat::Rule::TunedKernels).
-    #[n(16)]
-    #[serde(skip)]
-    pub tunes_kernels: Option<bool>,
-    /// See [`Rule::Visits`](crate::compat::Rule::Visits).
+    /// Set if a unit trains on consecutive partitions of one node, instead of saving after each.
     #[n(17)]
-    #[serde(skip)]
     pub trains_in_visits: Option<bool>,
+    /// An earlier release started the study under other rules; see [`crate::stored`].
+    #[n(18)]
+    #[cbor(default)]
+    pub converted: bool,
 }
 
 /// Which nodes of a cluster a study uses, and how.
@@ -109,7 +100,7 @@ pub struct Scheduling {
     /// An operator has let it preempt studies that do not allow that themselves.
     #[n(4)]
     pub preempts_all: Option<bool>,
-    /// It runs only on nodes with these labels. Format 11.
+    /// It runs only on nodes with these labels.
     #[n(5)]
     pub selector: Option<Selector>,
 }
@@ -138,9 +129,40 @@ pub enum Ranking {
 
 impl Spec {
     /// Whether a unit's result depends on its being the last of an epoch.
-    #[doc(hidden)]
     pub fn trains_by_end_of_epoch(&self) -> bool {
-        self.workload().uses_workers() || self.tunes_kernels.is_some()
+        self.workload().uses_workers() || self.trains_networks()
+    }
+
+    /// Whether some of its trials train a network in this process.
+    pub(crate) fn trains_networks(&self) -> bool {
+        !self.workload().is_user_code() && self.models.families().any(|name| name != "trees")
+    }
+
+    /// Fills in the settings of a new study that follow from its policy and its workload.
+    pub fn derive_settings(&mut self) {
+        let search = &mut self.search;
+        search.promotion = Auto::of(search.policy).map(|_| search.promotion.unwrap_or_default());
+        self.trains_in_visits = self.workload().trains_in_visits().then_some(true);
+    }
+
+    /// Gives each pass over a new study's partitions its own order, where that is possible.
+    pub fn shuffle_partitions(&mut self, partitions: u32) {
+        let visits = self.partitions_per_epoch.unwrap_or(partitions).min(partitions);
+        let can_shuffle =
+            Shuffle::fits(partitions, visits) && self.order == PartitionOrder::Rotation;
+        self.shuffles_order = can_shuffle.then_some(true);
+    }
+
+    /// Whether it takes each decision when a slot is free, from all that has arrived by then.
+    pub(crate) fn is_asynchronous(&self) -> bool {
+        let Search { inputs, sampler, policy, .. } = self.search;
+        // An ask-and-tell study is dynamic and in arrival order too, but its caller decides what runs.
+        let schedules_trials = self.dynamic().is_none() || self.budget.limits_time();
+        inputs == Inputs::Arrived
+            && match policy {
+                PolicyKind::Median { .. } | PolicyKind::Auto { .. } => true,
+                _ => sampler.learns() && (policy.has_rungs() || schedules_trials),
+            }
     }
 
     /// The counter on which a program's epochs are marks, if the study names one.
@@ -167,8 +189,8 @@ impl Spec {
             average: None,
             partitions_per_epoch: None,
             shuffles_order: None,
-            tunes_kernels: None,
             trains_in_visits: None,
+            converted: false,
         }
     }
 
@@ -185,7 +207,7 @@ impl Spec {
 
     /// Whether the epochs that pruning saves go to further trials.
     pub fn reinvests(&self) -> bool {
-        self.budget.trainings.is_some() && self.search.promotion.is_some()
+        self.budget.trainings.is_some() && Auto::of(self.search.policy).is_some()
     }
 
     /// About how many trials of this many epochs `budget.trainings` pays for.
@@ -227,7 +249,7 @@ impl Spec {
     }
 
     /// Whether it runs on nodes of every numerics class. Users' programs bring their own numerics.
-    pub fn runs_in_any_class(&self) -> bool {
+    pub(crate) fn runs_in_any_class(&self) -> bool {
         self.workload().is_scheduled_as_program()
             || self.scheduling.as_ref().is_some_and(|scheduling| scheduling.mixed_numerics)
     }
@@ -248,7 +270,7 @@ impl Spec {
     }
 
     /// Whether slow units get backup attempts.
-    pub fn speculates(&self) -> bool {
+    pub(crate) fn speculates(&self) -> bool {
         self.scheduling.as_ref().is_none_or(|scheduling| !scheduling.no_backups)
     }
 
@@ -342,7 +364,7 @@ pub struct Budget {
     #[n(7)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u32>,
-    /// How many of the trials repeat the top configurations on new seeds. Format 6.
+    /// How many of the trials repeat the top configurations on new seeds.
     #[n(8)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeats: Option<u32>,
@@ -350,7 +372,7 @@ pub struct Budget {
     #[n(9)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_failures: Option<u32>,
-    /// The most training, in trials that are not pruned. Format 11.
+    /// The most training, in trials that are not pruned.
     #[n(10)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trainings: Option<u32>,
@@ -395,10 +417,10 @@ impl Budget {
 }
 
 /// The default stall timeout, in seconds.
-pub const STALL_SECONDS: u32 = 600;
+pub(crate) const STALL_SECONDS: u32 = 600;
 
 /// The order in which a trial visits the partitions in an epoch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum PartitionOrder {
     /// A fixed cycle that starts at `trial mod partitions`: results do not depend on timing.
     #[n(0)]

@@ -33,13 +33,12 @@ pub use slot_time::SlotTime;
 pub use time_left::{Baseline, TimeLeft};
 pub use view::CURVE_EPOCHS_MIN;
 
-use crate::compat::{Rule, Rules};
 use crate::hop;
 use crate::ids::{Digest, Epoch, NodeId, Term, Timestamp, TrialId};
-use crate::policy::Auto;
 use crate::program::History;
 use crate::record::{Blob, CallerSearch, Conclusion, Creation, JournalEntry, Pause, Record};
-use crate::spec::{Budget, Inputs, PartitionOrder, Spec};
+use crate::spec::{Budget, PartitionOrder, Spec};
+use crate::stored::Upgrade;
 use crate::trial::{Best, Trial};
 use crate::unit::{Unit, UnitStep};
 use crate::value::Config;
@@ -68,9 +67,6 @@ pub struct Loss {
     /// The unit had failed more than once before: it may have been the cause.
     pub suspect: bool,
 }
-
-/// The numerics class of all units of format 1, whose kernels no later build has.
-pub const FORMAT_1_CLASS: Digest = Digest([0xf1; 32]);
 
 /// How many losses are remembered.
 const LOSSES_MAX: usize = 32;
@@ -117,15 +113,17 @@ pub struct Study {
     pub warnings: BTreeMap<String, BTreeSet<TrialId>>,
     /// Set in an ask-and-tell study, once its caller has asked for a trial.
     pub caller: Option<CallerSearch>,
-    /// Where the time of its slots went, if it has [`Rule::Visits`].
+    /// Where the time of its slots went, if it trains in visits.
     pub slot_time: SlotTime,
     /// Its code was seen to take all shards of a visit at once.
     pub(crate) takes_whole_visits: bool,
     /// Whether its program continued from its saves, when it was last restarted with some.
     pub(crate) resumes: Option<bool>,
     pub(crate) legs: Legs,
-    /// Derived once, from its first records. No revision changes them.
-    pub(crate) rules: Rules,
+    /// See [`Spec::is_asynchronous`]. It stays as it was when the study was created.
+    pub(crate) is_asynchronous: bool,
+    /// `None` unless an earlier release started it under other rules.
+    pub(crate) upgrade: Option<Upgrade>,
     /// The ended trials whose best checkpoints are kept, best first.
     pub(crate) top: Vec<TrialId>,
     /// See [`Conclusion::Misread`].
@@ -170,7 +168,8 @@ impl Study {
             resumes: None,
             legs: Legs::default(),
             enqueued: creation.spec.search.first.iter().cloned().collect(),
-            rules: Rules::of(&creation.spec),
+            is_asynchronous: creation.spec.is_asynchronous(),
+            upgrade: creation.spec.converted.then_some(Upgrade::Pending),
             idempotency_keys: BTreeSet::new(),
             wanted: 0,
             repeats: 0,
@@ -250,21 +249,6 @@ impl Study {
         self.definitions().filter_map(|creation| creation.manifest.code.as_ref())
     }
 
-    #[doc(hidden)]
-    pub fn rules(&self) -> Rules {
-        self.rules
-    }
-
-    /// Whether it takes each decision when a slot is free, from all that has arrived by then.
-    pub(crate) fn is_asynchronous(&self) -> bool {
-        self.rules.has(Rule::ParallelSearch) && self.creation.spec.search.inputs == Inputs::Arrived
-    }
-
-    /// Whether it was migrated from format 1.
-    pub fn began_in_format_1(&self) -> bool {
-        self.numerics.first() == Some(&FORMAT_1_CLASS)
-    }
-
     /// The number of partitions.
     pub fn partitions(&self) -> u32 {
         self.creation.manifest.partitions.len() as u32
@@ -327,9 +311,9 @@ impl Study {
             .and_then(|origin| self.trial(origin.0));
         let mut results = donor.unwrap_or(trial).results.iter().rev();
         let previous = results.find(|result| result.epoch.0 + 1 == trial.epoch.0);
-        let previous = previous.filter(|_| !self.creation.spec.workload().keeps_slots());
-        let has_contract = self.rules.has(Rule::TrialContract);
-        let is_restartable = has_contract && trial.newest().is_some();
+        let keeps_slots = self.creation.spec.workload().keeps_slots();
+        let previous = previous.filter(|_| !keeps_slots);
+        let is_restartable = keeps_slots && trial.newest().is_some();
         let has_exited = trial.exited_state == trial.newest().map(|it| it.state);
         let history = History {
             metrics: previous.map(|result| result.metrics.clone()),
@@ -353,7 +337,7 @@ impl Study {
                 .map(|_| true),
             may_go_on: (is_restartable && !has_exited).then_some(true),
             is_brief: (is_restartable && trial.is_brief()).then_some(true),
-            may_end: (has_contract && self.ends_with(trial.epoch)).then_some(true),
+            may_end: (keeps_slots && self.ends_with(trial.epoch)).then_some(true),
         };
         Some(history).filter(|history| *history != History::default())
     }
@@ -376,7 +360,7 @@ impl Study {
     }
 
     /// The results of all trials that have validated `epoch`, if any has.
-    pub fn standings(&self, epoch: Epoch) -> Option<&Standings> {
+    pub(crate) fn standings(&self, epoch: Epoch) -> Option<&Standings> {
         self.standings.get(epoch.0.checked_sub(1)? as usize)
     }
 
@@ -435,8 +419,7 @@ impl Study {
             return self.width();
         }
         let lag = search.lag_at(self.trials.len() as u32)?;
-        let hidden = Auto::of(search.policy).map_or(0, |auto| auto.cohort + Auto::SAMPLER_DELAY);
-        Some(budget.lag.unwrap_or(lag).saturating_add(hidden + 1))
+        Some(budget.lag.unwrap_or(lag).saturating_add(1))
     }
 }
 

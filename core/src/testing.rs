@@ -64,11 +64,11 @@ pub(crate) fn offer(slots: u32, partitions: impl IntoIterator<Item = u32>) -> Of
 }
 
 pub(crate) fn joined(node: u64, incarnation: u64, offer: Offer) -> Event {
-    Event::NodeJoined { node: NodeId(node), boot: incarnation, offer }
+    Event::NodeJoined { node: NodeId(node), incarnation_number: incarnation, offer }
 }
 
 pub(crate) fn left(node: u64, incarnation: u64) -> Event {
-    Event::NodeLeft { node: NodeId(node), boot: incarnation }
+    Event::NodeLeft { node: NodeId(node), incarnation_number: incarnation }
 }
 
 /// A result over ten rows, of a unit that took 100 ms.
@@ -116,13 +116,7 @@ pub(crate) fn decided(trial: u32, epoch: u32, decision: Decision) -> Record {
 }
 
 pub(crate) fn rolled_back(trial: u32, epoch: u32, visited: u32) -> Record {
-    Record::TrialRolledBack {
-        trial: TrialId(trial),
-        epoch: Epoch(epoch),
-        visited,
-        to_old_replica: None,
-        snapshot: None,
-    }
+    Record::TrialRolledBack { trial: TrialId(trial), epoch: Epoch(epoch), visited, snapshot: None }
 }
 
 pub(crate) fn ended(trial: u32, end: TrialEnd) -> Record {

@@ -267,12 +267,12 @@ impl Trial {
     }
 
     /// Whether the trial has visited all `partitions` of its epoch and is to be validated.
-    pub fn is_at_boundary(&self, partitions: u32) -> bool {
+    pub(crate) fn is_at_boundary(&self, partitions: u32) -> bool {
         self.visited.len() >= partitions as usize
     }
 
     /// Why `unit` cannot be this trial's next; `None` if it can.
-    pub fn rejection_reason(&self, unit: &Unit, partitions: u32) -> Option<String> {
+    pub(crate) fn rejection_reason(&self, unit: &Unit, partitions: u32) -> Option<String> {
         if self.end.is_some() {
             return Some("the trial has ended".to_owned());
         }
@@ -297,7 +297,7 @@ impl Trial {
     }
 
     /// The partitions visited in the previous epoch, while a rollback may need them.
-    pub fn visited_before(&self) -> &[PartitionId] {
+    pub(crate) fn visited_before(&self) -> &[PartitionId] {
         &self.previous_epoch.0
     }
 
@@ -464,7 +464,7 @@ impl Trial {
     }
 
     /// The trial's result at an epoch, if it has validated it.
-    pub fn standing_at(&self, epoch: Epoch) -> Option<Standing> {
+    pub(crate) fn standing_at(&self, epoch: Epoch) -> Option<Standing> {
         let index = epoch.0.checked_sub(self.start_epoch().0)?.checked_sub(1)?;
         self.results.get(index as usize)?.standing
     }
@@ -572,7 +572,7 @@ impl Trial {
     }
 
     /// Mean loss of the visits of this epoch so far, weighted by rows.
-    pub fn training_loss(&self) -> Option<f64> {
+    pub(crate) fn training_loss(&self) -> Option<f64> {
         let rows: f64 = self.losses.iter().map(|(_, rows)| rows).sum();
         let sum: f64 = self.losses.iter().map(|(loss, rows)| loss * rows).sum();
         (rows > 0.0).then(|| sum / rows)

@@ -2,12 +2,9 @@
 
 use crate::unit::Failure;
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 
-pub use crate::deprecated::trouble::*;
-
-/// How the other nodes fared when a unit was lost. Only releases before 0.5 record and read it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
+/// How the other nodes fared when a unit was lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Others {
     /// Nodes that stayed up.
     #[n(0)]

@@ -8,8 +8,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-pub use crate::deprecated::unit::*;
-
 /// Named measurements of one unit or one epoch, for example `loss` or `accuracy`.
 pub type Metrics = BTreeMap<String, f64>;
 
@@ -58,7 +56,7 @@ impl fmt::Display for Unit {
 }
 
 /// What a finished unit produced.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct UnitOutput {
     /// The output checkpoint; for a validation, the one that was evaluated.
     #[n(0)]
@@ -74,7 +72,6 @@ pub struct UnitOutput {
     pub millis: u64,
     /// Set by commands and functions.
     #[n(4)]
-    #[serde(skip)]
     pub program: Option<Box<ProgramOutput>>,
 }
 
@@ -96,7 +93,7 @@ impl UnitOutput {
 }
 
 /// Why a unit did not finish.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Failure {
     /// The loss or the weights are no longer finite. A retry would fail the same way.
     #[n(0)]
@@ -145,13 +142,13 @@ pub enum Failure {
     /// A source file has changed since the study started.
     #[n(12)]
     CodeChanged(#[n(0)] String),
-    /// A program's newest save is not used, and its unit runs again. Format 7.
+    /// A program's newest save is not used, and its unit runs again.
     #[n(13)]
     SaveDiscarded(#[n(0)] Discard, #[n(1)] String),
 }
 
 /// Which of a program's saves are given up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Discard {
     /// One that was never stored.
     #[n(0)]
@@ -170,7 +167,6 @@ const TIMEOUT_PREFIX: &str = "exceeded budget.trial_timeout of ";
 
 /// What a [`Failure::Refused`] stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RejectionKind {
     /// The scheduler ended the trial at `budget.trial_timeout`.
     TrialTimeout,

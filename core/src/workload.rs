@@ -13,14 +13,11 @@ use crate::value::Value;
 
 /// What the trials of a study run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Workload {
     /// Model families in this process: the built-in ones, or a user's in Rust.
     Family,
     /// User code in processes of its own.
     Program(ProgramKind),
-    /// User code in a study of format 2. It has no [`ProgramSpec`], and is scheduled like a family.
-    Format2Program(ProgramKind),
     /// A user's Rust family that starts a program itself.
     HostingFamily {
         /// See [`ProgramSpec::keeps_slots`].
@@ -36,7 +33,7 @@ impl Workload {
         let kind = model.and_then(family_of).and_then(ProgramKind::of_family);
         match (kind, program) {
             (None, None) => Self::Family,
-            (Some(kind), None) => Self::Format2Program(kind),
+            (Some(kind), None) => Self::Program(kind),
             (Some(ProgramKind::Function), Some(program)) if program.function_hops.is_some() => {
                 Self::Program(ProgramKind::HoppingFunction)
             }
@@ -58,7 +55,7 @@ impl Workload {
     /// The kind of user code, if Wallaby starts it.
     pub fn program_kind(self) -> Option<ProgramKind> {
         match self {
-            Self::Program(kind) | Self::Format2Program(kind) => Some(kind),
+            Self::Program(kind) => Some(kind),
             Self::Family | Self::HostingFamily { .. } => None,
         }
     }
@@ -73,7 +70,7 @@ impl Workload {
         match self {
             Self::Program(kind) => kind.is_process_per_trial(),
             Self::HostingFamily { keeps_slots } => keeps_slots,
-            Self::Family | Self::Format2Program(_) => false,
+            Self::Family => false,
         }
     }
 
@@ -82,8 +79,13 @@ impl Workload {
         self.is_scheduled_as_program() && !self.keeps_slots()
     }
 
+    /// Whether a unit can train on several partitions of its node before it saves.
+    pub(crate) fn trains_in_visits(self) -> bool {
+        self.program_kind().is_some() && self.uses_workers()
+    }
+
     /// Whether it is a function that trains on the study's partitions.
-    pub fn is_hopping_function(self) -> bool {
+    pub(crate) fn is_hopping_function(self) -> bool {
         self == Self::Program(ProgramKind::HoppingFunction)
     }
 
@@ -155,7 +157,6 @@ mod tests {
             ("function", true, Some(true), Workload::Program(Function)),
             ("python", true, Some(false), Workload::Program(Class)),
             ("worker", true, Some(false), Workload::Program(Worker)),
-            ("command", true, None, Workload::Format2Program(Command)),
             ("own", true, Some(false), Workload::HostingFamily { keeps_slots: false }),
             ("python", true, Some(true), Workload::HostingFamily { keeps_slots: true }),
         ];
@@ -165,6 +166,7 @@ mod tests {
             assert_eq!(workload.keeps_slots(), keeps_slots == Some(true), "{workload:?}");
             assert_eq!(workload.uses_workers(), keeps_slots == Some(false), "{workload:?}");
         }
+        assert!(spec("command", true, None).workload().is_user_code());
     }
 
     #[test]

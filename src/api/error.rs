@@ -5,13 +5,13 @@ mod failure;
 pub(crate) mod folder;
 mod io_message;
 
-pub use cluster_client::ClusterError;
+pub(crate) use cluster_client::ClusterError;
 pub(crate) use failure::ErrorClass;
-pub use failure::ErrorSummary;
+pub(crate) use failure::ErrorSummary;
 
 use crate::study_file::Diagnostics;
 use clap::ValueEnum;
-use folder::{FolderError, resume_command};
+use folder::FolderError;
 use serde::{Deserialize, Serialize};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -29,12 +29,10 @@ use wallaby_data::DataError;
 use wallaby_journal::JournalError;
 use wallaby_train::DeviceError;
 
-pub use crate::deprecated::error::*;
-
 /// The exit codes. `wallaby --help` shows the doc comments of the variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[repr(u8)]
-pub enum Code {
+pub(crate) enum Code {
     /// success
     Done = 0,
     /// unexpected error: a bug or a system failure
@@ -50,7 +48,8 @@ pub enum Code {
     /// unusable run folder: in use, from another study or a newer version, or not a run folder
     RunFolder = 6,
     /// a journal, blob or backup is corrupt, or stored data is lost
-    Damaged = 7,
+    #[serde(rename = "Damaged")]
+    Corrupt = 7,
     /// out of disk space
     StorageFull = 8,
     /// no trial has a result
@@ -77,10 +76,10 @@ pub enum Code {
 
 /// Why a command ended early.
 #[derive(Debug, Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// Errors in the study file, one per line.
     #[error("{0}")]
-    Mistakes(Diagnostics),
+    StudyFile(Diagnostics),
     /// Errors in a cluster's configuration, one per line.
     #[error("{0}")]
     Configuration(Diagnostics),
@@ -184,10 +183,10 @@ pub enum Error {
     },
     /// A backup is corrupt.
     #[error("{path} cannot be restored: {why}", path = path.display())]
-    DamagedBackup { path: PathBuf, why: String },
+    CorruptBackup { path: PathBuf, why: String },
     /// Forced recovery of a cluster failed.
     #[error(transparent)]
-    Refounding(ForcedRecoveryError),
+    ForcedRecovery(ForcedRecoveryError),
     /// The local node failed.
     #[error(transparent)]
     Node(#[from] NodeError),
@@ -247,14 +246,14 @@ impl From<ForcedRecoveryError> for Error {
     fn from(error: ForcedRecoveryError) -> Self {
         match error {
             ForcedRecoveryError::Restore(error) => error.into(),
-            error => Self::Refounding(error),
+            error => Self::ForcedRecovery(error),
         }
     }
 }
 
 impl Error {
     /// A file that could not be read or written.
-    pub fn file(path: &Path, source: io::Error) -> Self {
+    pub(crate) fn file(path: &Path, source: io::Error) -> Self {
         Self::File { path: path.to_owned(), source }
     }
 
@@ -264,9 +263,9 @@ impl Error {
     }
 
     /// The exit code.
-    pub fn code(&self) -> Code {
+    pub(crate) fn code(&self) -> Code {
         match self {
-            Error::Mistakes(_) | Error::NotUtf8 { .. } | Error::Unfit(_) => Code::StudyFile,
+            Error::StudyFile(_) | Error::NotUtf8 { .. } | Error::Unfit(_) => Code::StudyFile,
             Error::File { source, .. } | Error::Out { source, .. } => code_of_io(source),
             Error::Data(_) | Error::StudyData { .. } | Error::DataChanged { .. } => Code::Data,
             Error::Device(_) => Code::Device,
@@ -279,16 +278,16 @@ impl Error {
             Error::History(HistoryError::Record { error: DecodeError::Newer { .. }, .. }) => {
                 Code::RunFolder
             }
-            Error::History(_) | Error::Contradiction { .. } => Code::Damaged,
+            Error::History(_) | Error::Contradiction { .. } => Code::Corrupt,
             Error::Blob(BlobError::Full { .. }) => Code::StorageFull,
             Error::Blob(BlobError::Storage { .. }) => Code::Unexpected,
-            Error::Blob(_) | Error::BestStateLost { .. } => Code::Damaged,
+            Error::Blob(_) | Error::BestStateLost { .. } => Code::Corrupt,
             Error::NotRedone { failure: UnitFailure::StorageFull(_), .. } => Code::StorageFull,
-            Error::NotRedone { failure: UnitFailure::DataUnusable(_), .. } => Code::Damaged,
-            Error::StateUnknown { .. } | Error::DamagedBackup { .. } => Code::Damaged,
-            Error::Refounding(ForcedRecoveryError::Node(error)) => code_of_node(error),
-            Error::Refounding(ForcedRecoveryError::Journal(error)) => code_of_journal(error),
-            Error::Refounding(_) => Code::RunFolder,
+            Error::NotRedone { failure: UnitFailure::DataUnusable(_), .. } => Code::Corrupt,
+            Error::StateUnknown { .. } | Error::CorruptBackup { .. } => Code::Corrupt,
+            Error::ForcedRecovery(ForcedRecoveryError::Node(error)) => code_of_node(error),
+            Error::ForcedRecovery(ForcedRecoveryError::Journal(error)) => code_of_journal(error),
+            Error::ForcedRecovery(_) => Code::RunFolder,
             Error::StoodStill { code, .. } => *code,
             Error::NoResult { .. } => Code::NoResult,
             Error::Untold(_) => Code::Unreachable,
@@ -304,12 +303,8 @@ impl Error {
         }
     }
 
-    /// Advice on resuming a run that ended with this error, if there is any.
-    pub fn hint(&self, run: &Path) -> Option<String> {
-        self.hint_with(&format!("`{}`", resume_command(run)))
-    }
-
-    /// As [`Error::hint`], where `resume` is the subject of "… resumes it".
+    /// Advice on resuming a run that ended with this error, if there is any. `resume` is the subject of
+    /// "… resumes it".
     pub(crate) fn hint_with(&self, resume: &str) -> Option<String> {
         match self.code() {
             Code::StorageFull => Some(format!(
@@ -365,7 +360,7 @@ fn code_of_node(error: &ClusterNodeError) -> Code {
 
 fn code_of_journal(error: &JournalError) -> Code {
     match error {
-        JournalError::Corrupt { .. } => Code::Damaged,
+        JournalError::Corrupt { .. } => Code::Corrupt,
         JournalError::Newer { .. } | JournalError::InUse { .. } => Code::RunFolder,
         JournalError::Foreign { .. } | JournalError::Missing { .. } => Code::RunFolder,
         JournalError::Format1 { .. } => Code::RunFolder,

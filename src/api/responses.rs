@@ -21,12 +21,13 @@ pub(crate) struct Ack {
     #[serde(rename = "said")]
     pub(crate) message: String,
     /// Warnings, one per line.
-    pub(crate) remarks: String,
+    #[serde(rename = "remarks")]
+    pub(crate) warnings: String,
 }
 
 impl Ack {
     pub(crate) fn new(message: String) -> Self {
-        Self { study: None, message, remarks: String::new() }
+        Self { study: None, message, warnings: String::new() }
     }
 
     pub(crate) fn of(study: &StudyRef, message: String) -> Self {

@@ -12,6 +12,7 @@ use crate::report::{hopping, traceback};
 use crate::run::code::python_host::{PythonHost, resume_advice};
 use crate::run::folder::RunFolder;
 use crate::run::open::OpenRun;
+use crate::run::recorded::has_rebuildable_partitions;
 use crate::run::{program_files, results};
 use crate::service::Service;
 use std::sync::Arc;
@@ -46,7 +47,7 @@ pub(super) fn conclude(run: &OpenRun, study: &Study, output_mode: OutputMode) ->
             Err(Error::StoodStill { why: reason.clone(), code: Code::Paused })
         }
         Phase::Paused(Pause::DataLost(reason)) => {
-            Err(Error::StoodStill { why: data_lost(run, reason, &resume), code: Code::Damaged })
+            Err(Error::StoodStill { why: data_lost(run, reason, &resume), code: Code::Corrupt })
         }
         Phase::Paused(cause @ Pause::Requested) => {
             report(&format!("paused ({}); {resume} resumes it", pause_reason(cause)));
@@ -118,9 +119,9 @@ impl Traceback {
 
 fn data_lost(run: &OpenRun, reason: &str, resume: &str) -> String {
     let source = &run.file.data.spec.source.path;
-    if run.study.began_in_format_1() {
+    if !has_rebuildable_partitions(&run.study) {
         return format!(
-            "{reason}, and partitions of format 1 cannot be rebuilt; restore blobs/, then {resume}"
+            "{reason}, and the partitions of an earlier release cannot be rebuilt; restore blobs/, then {resume}"
         );
     }
     format!(

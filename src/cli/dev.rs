@@ -118,7 +118,7 @@ pub(super) fn dev(args: &DevArgs) -> CommandResult {
     let _ = (&args.action, args.nodes, &args.dir, args.slots, args.voters, args.replicas);
     let _ = (args.timeout, args.detach, &args.settings);
     let reason = "`wallaby dev` needs a system with signals; `wallaby node` starts a node anywhere";
-    Err(crate::Error::Usage(reason.to_owned()))
+    Err(crate::error::Error::Usage(reason.to_owned()))
 }
 
 #[cfg(unix)]

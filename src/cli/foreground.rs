@@ -137,7 +137,7 @@ impl Frontend for Terminal {
         let partitions = run.study.partitions();
         let slots = run.host.slots;
         let is_extended = inbox::pending(&run.folder).into_iter().flatten().any(|request| {
-            matches!(request.event.bare(), Event::BudgetWanted(_) | Event::SteeringWanted(..))
+            matches!(request.event.bare(), Event::BudgetRequested(_) | Event::SteeringRequested(..))
         });
         let (start, verb) = match (resumed, is_extended) {
             (false, _) => ("new", "new study"),

@@ -63,7 +63,7 @@ fn paused(name: &str, cause: &Pause) -> CommandResult {
     Ok(match cause {
         Pause::Requested | Pause::CodeChanged(_) => Code::Paused,
         Pause::StorageFull(_) => Code::StorageFull,
-        Pause::DataLost(_) => Code::Damaged,
+        Pause::DataLost(_) => Code::Corrupt,
         Pause::StorageBroken(_) => Code::Unexpected,
     })
 }

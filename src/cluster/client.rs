@@ -27,10 +27,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use wallaby_actors::cluster::api_types::{FORCE, NodeInfo, Role};
-use wallaby_actors::cluster::operations::{self, Body, Request, ResponseBody};
-use wallaby_core::encoding::Format;
+use wallaby_actors::cluster::operations::{self, Request, ResponseBody};
 use wallaby_links::peers::{LinkError, PeerResponse};
-use wallaby_links::protocol::Protocols;
 use wallaby_util::backoff::Backoff;
 
 /// The default time to wait for a leader.
@@ -186,7 +184,7 @@ impl Client {
     /// No node responds, or the cluster rejects the request.
     pub(crate) async fn call<R: ResponseBody>(
         &self,
-        request: Request<'_, R>,
+        request: Request<R>,
     ) -> Result<R::Value, ClusterError> {
         let (_, response) = self.exchange(request, Duration::ZERO).await?;
         Ok(response)
@@ -196,19 +194,12 @@ impl Client {
     /// of the node that responded.
     async fn exchange<R: ResponseBody>(
         &self,
-        request: Request<'_, R>,
+        request: Request<R>,
         extra_wait: Duration,
     ) -> Result<(String, R::Value), ClusterError> {
         let is_forced = self.is_forcing && request.method != Method::GET;
         let request = if is_forced { request.query(FORCE, true) } else { request };
-        let body = match request.body {
-            Body::Bytes(bytes) => bytes,
-            Body::Versioned(encode) => {
-                // Boxed, because asking for the protocol calls this function again.
-                let protocol = Box::pin(self.protocol()).await?;
-                encode(Format::of_protocol(protocol.min(Protocols::own().newest))).into()
-            }
-        };
+        let body = request.body;
         let timeout = if request.method == Method::GET { READ_TIMEOUT } else { WRITE_TIMEOUT };
         let call = ApiRequest {
             method: request.method,

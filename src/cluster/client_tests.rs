@@ -220,7 +220,7 @@ async fn corrupt_replica_is_skipped_and_reported_if_it_is_the_only_one() {
     let client = client(folder.path(), &secret, &[dead_address(), address]);
     assert_eq!(client.blob(Digest::of(b"whole")).await.unwrap(), b"whole");
     let error = client.blob(Digest::of(b"lost")).await.unwrap_err();
-    assert!(matches!(&error, ClusterError::BlobDamaged { nodes, .. } if *nodes == ["node1"]));
+    assert!(matches!(&error, ClusterError::CorruptBlob { nodes, .. } if *nodes == ["node1"]));
 }
 
 #[tokio::test]

@@ -34,6 +34,9 @@ const NO_FILE: &str = "configuration";
 /// The default number of voters in a new cluster.
 pub(crate) const DEFAULT_VOTERS: u32 = 3;
 
+/// A key of `[cluster]` that is accepted, also as a flag, and has no effect.
+const IGNORED_KEY: &str = "preempt_all";
+
 const SEEDS_MAX: usize = 64;
 
 /// The settings that a client needs to reach a cluster.
@@ -111,6 +114,11 @@ fn merged_tree(
 ) -> Option<Table> {
     match toml_tree::parse(text) {
         Ok(TreeNode { content: NodeValue::Table(mut root), .. }) => {
+            if let Some(NodeValue::Table(cluster)) =
+                root.get_mut("cluster").map(|node| &mut node.content)
+            {
+                cluster.remove(IGNORED_KEY);
+            }
             overrides.overlay(&mut root);
             Some(root)
         }

@@ -33,6 +33,12 @@ fn assert_messages(cases: &[(&str, &str, &str)]) {
 }
 
 #[test]
+fn preempt_all_is_accepted_and_changes_nothing() {
+    let parse = |text: &str| format!("{:?}", node(text, &ConfigOverrides::none()).unwrap());
+    assert_eq!(parse(&NODE.replacen("[cluster]", "[cluster]\npreempt_all = true", 1)), parse(NODE));
+}
+
+#[test]
 fn valid_file_resolves_paths_and_addresses() {
     let config = node(NODE, &ConfigOverrides::none()).unwrap();
     assert_eq!(config.cluster.secret_file, Path::new("etc/cluster.secret"));

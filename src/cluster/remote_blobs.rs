@@ -94,7 +94,7 @@ pub(crate) async fn fetch_blobs(
                     store.put(bytes, true)?;
                     backoff.reset();
                 }
-                Err(error @ (ClusterError::NoBlob { .. } | ClusterError::BlobDamaged { .. })) => {
+                Err(error @ (ClusterError::NoBlob { .. } | ClusterError::CorruptBlob { .. })) => {
                     fetched.missing.push(error.to_string());
                 }
                 Err(error) if error.is_outage() && warn.is_some() => deferred.push((digest, error)),

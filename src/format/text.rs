@@ -3,7 +3,8 @@
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Pause, TrialEnd};
 use wallaby_core::space::{Domain, Scale};
-use wallaby_core::study::{FORMAT_1_CLASS, Study};
+use wallaby_core::stored::FORMAT_1_CLASS;
+use wallaby_core::study::Study;
 use wallaby_core::value::Value;
 
 /// Longer lists are truncated.

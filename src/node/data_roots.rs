@@ -24,8 +24,8 @@ impl Evictable for DataRoots {
         self.1.give_way()
     }
 
-    fn make_room(&self, bytes: u64, spares_save: bool) {
-        self.1.make_room(bytes, spares_save);
+    fn evict_for(&self, bytes: u64, spares_save: bool) {
+        self.1.free_up(bytes, spares_save);
     }
 }
 

@@ -120,7 +120,7 @@ fn explain(
     let is_finished = matches!(study.phase, Phase::Ended(_));
     let must_stop = is_named || !is_finished && in_use.is_none();
     let stop = |choices: String| Err(FolderError::Changed { choices }.into());
-    if study.began_in_format_1() {
+    if !study.can_rebuild_partitions() {
         let choices = format!(
             "{path} was started in format 1, so its data cannot be compared with this study's\n\
              `{resume}` resumes it with its stored data and settings\n{other} starts a new run"

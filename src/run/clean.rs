@@ -7,7 +7,7 @@ use crate::run::folder::TRIAL_FOLDERS;
 use crate::run::folder::{LABEL, LOGS, Lock, RunFolder, TENSORBOARD, disk_usage};
 use crate::run::inbox::{self, is_request_file};
 use crate::run::program_files::COMMAND_FILES;
-use crate::run::recorded::RecordedStudy;
+use crate::run::recorded::{RecordedStudy, has_rebuildable_partitions};
 use crate::run::results;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -142,9 +142,9 @@ impl CleanPlan {
             bytes = bytes.saturating_sub(read.map_err(|_| SkipReason::NoBestModel)?);
             digests.retain(|digest| *digest != best.state);
         }
-        // Partitions of format 1 cannot be rebuilt from their source.
         let data = recorded.study.creation.manifest.blobs();
-        let data = data.filter(|_| recorded.study.began_in_format_1()).map(|blob| blob.digest);
+        let data =
+            data.filter(|_| !has_rebuildable_partitions(&recorded.study)).map(|blob| blob.digest);
         for kept in data.chain(results::irreplaceable(&recorded.study)) {
             if let Some(index) = digests.iter().position(|digest| *digest == kept) {
                 digests.swap_remove(index);

@@ -17,7 +17,7 @@
 //!   best/             model.safetensors, config.json
 //! ```
 
-pub use crate::error::folder::{FORMAT, FolderError};
+pub(crate) use crate::error::folder::{FORMAT, FolderError};
 pub(crate) use crate::error::folder::{command_on, resume_command};
 
 use serde::{Deserialize, Serialize};
@@ -30,8 +30,6 @@ use wallaby_core::cluster::label::{Label, LabelChange};
 use wallaby_core::ids::Digest;
 use wallaby_util::atomic_file::{self, Access};
 use wallaby_util::backoff::Backoff;
-
-pub use crate::deprecated::run_folder::*;
 
 /// The default parent folder of runs.
 pub(crate) const RUNS: &str = "runs";
@@ -59,26 +57,26 @@ fn precedes_run_json(name: &OsStr) -> bool {
 
 /// The content of `run.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RunMetadata {
+pub(crate) struct RunMetadata {
     /// The version of the layout.
-    pub format: u32,
+    pub(crate) format: u32,
     /// The Wallaby version that created the folder.
-    pub wallaby: String,
+    pub(crate) wallaby: String,
     /// The study's name.
-    pub study: String,
+    pub(crate) study: String,
     /// Digest of everything that determines the result: study file and data.
-    pub fingerprint: String,
+    pub(crate) fingerprint: String,
     /// Whether the study has ended.
-    pub ended: bool,
+    pub(crate) ended: bool,
 }
 
 /// The path of a run folder, with accessors for its files.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RunFolder(PathBuf);
+pub(crate) struct RunFolder(PathBuf);
 
 /// A lock on a run folder, released on drop.
 #[derive(Debug)]
-pub struct Lock(#[allow(dead_code, reason = "held, not used")] File);
+pub(crate) struct Lock(#[allow(dead_code, reason = "held, not used")] File);
 
 /// Takes the exclusive lock once short-lived readers release it. Returns false if a writer holds
 /// it, or on timeout.
@@ -96,27 +94,27 @@ fn wait_for_readers(lock: &File) -> bool {
 
 impl RunFolder {
     /// The run folder at `path`, which need not exist.
-    pub fn at(path: &Path) -> Self {
+    pub(crate) fn at(path: &Path) -> Self {
         Self(path.to_owned())
     }
 
     /// The folder's path.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 
     /// A path in the folder.
-    pub fn join(&self, name: &str) -> PathBuf {
+    pub(crate) fn join(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 
     /// The journal's file.
-    pub fn journal(&self) -> PathBuf {
+    pub(crate) fn journal(&self) -> PathBuf {
         self.join("journal.redb")
     }
 
     /// The folder of partitions and checkpoints.
-    pub fn blobs(&self) -> PathBuf {
+    pub(crate) fn blobs(&self) -> PathBuf {
         self.join("blobs")
     }
 
@@ -125,7 +123,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// The format is newer, the file is corrupt, or the folder holds something else.
-    pub fn metadata(&self) -> Result<Option<RunMetadata>, FolderError> {
+    pub(crate) fn metadata(&self) -> Result<Option<RunMetadata>, FolderError> {
         let path = self.join("run.json");
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
@@ -136,11 +134,11 @@ impl RunFolder {
                 return Err(FolderError::NotAFolder { path: self.0.clone() });
             }
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                return Err(FolderError::Damaged { path, why: "it is not UTF-8".to_owned() });
+                return Err(FolderError::Corrupt { path, why: "it is not UTF-8".to_owned() });
             }
             Err(source) => return Err(FolderError::File { path, source }),
         };
-        let corrupt = |why: String| FolderError::Damaged { path: path.clone(), why };
+        let corrupt = |why: String| FolderError::Corrupt { path: path.clone(), why };
         let json: serde_json::Value =
             serde_json::from_str(&text).map_err(|error| corrupt(error.to_string()))?;
         let found = json.get("format").and_then(serde_json::Value::as_u64);
@@ -156,7 +154,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// Also if the folder holds no run.
-    pub fn require(&self) -> Result<RunMetadata, FolderError> {
+    pub(crate) fn require(&self) -> Result<RunMetadata, FolderError> {
         let none = || FolderError::NotARun { path: self.0.clone() };
         match self.metadata() {
             Ok(metadata) => metadata.ok_or_else(none),
@@ -186,7 +184,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// [`FolderError::InUse`] while another process holds it.
-    pub fn lock(&self) -> Result<Lock, FolderError> {
+    pub(crate) fn lock(&self) -> Result<Lock, FolderError> {
         atomic_file::create_folder(&self.0).map_err(|source| self.io_error(source))?;
         let path = self.join(LOCK);
         let open = File::options().create(true).truncate(false).read(true).write(true).open(&path);
@@ -232,7 +230,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// An I/O error.
-    pub fn set_metadata(&self, metadata: &RunMetadata) -> Result<(), FolderError> {
+    pub(crate) fn set_metadata(&self, metadata: &RunMetadata) -> Result<(), FolderError> {
         let text = serde_json::to_string_pretty(metadata).expect("texts and numbers are JSON");
         self.write("run.json", (text + "\n").as_bytes())
     }
@@ -242,7 +240,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// An I/O error. No temporary file is left behind.
-    pub fn write(&self, name: &str, mut bytes: &[u8]) -> Result<(), FolderError> {
+    pub(crate) fn write(&self, name: &str, mut bytes: &[u8]) -> Result<(), FolderError> {
         self.write_from(name, &mut bytes)
     }
 
@@ -259,7 +257,7 @@ impl RunFolder {
     }
 
     /// The user's tags and notes.
-    pub fn label(&self) -> Label {
+    pub(crate) fn label(&self) -> Label {
         let text = fs::read_to_string(self.join(LABEL)).unwrap_or_default();
         serde_json::from_str(&text).unwrap_or_default()
     }
@@ -268,7 +266,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// An I/O error.
-    pub fn change_label(&self, change: LabelChange) -> Result<Label, FolderError> {
+    pub(crate) fn change_label(&self, change: LabelChange) -> Result<Label, FolderError> {
         // Locking the folder, where supported, prevents lost updates from concurrent writers.
         let folder = fs::File::open(&self.0).map_err(|source| self.io_error(source))?;
         let _ = folder.lock();
@@ -287,7 +285,7 @@ impl RunFolder {
     ///
     /// # Errors
     /// If the folder exists and cannot be read.
-    pub fn runs_of(root: &Path, study: &str) -> Result<Vec<(u64, RunFolder)>, FolderError> {
+    pub(crate) fn runs_of(root: &Path, study: &str) -> Result<Vec<(u64, RunFolder)>, FolderError> {
         let entries = match fs::read_dir(root) {
             Ok(entries) => entries,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -305,7 +303,7 @@ impl RunFolder {
     }
 
     /// The folder for run `number` of a study.
-    pub fn numbered(root: &Path, study: &str, number: u64) -> Self {
+    pub(crate) fn numbered(root: &Path, study: &str, number: u64) -> Self {
         Self(root.join(format!("{study}-{number}")))
     }
 }
@@ -317,7 +315,7 @@ fn parse_run_number(text: &str) -> Option<u64> {
 
 impl RunMetadata {
     /// The metadata of a new run.
-    pub fn new(study: &str, fingerprint: Digest) -> Self {
+    pub(crate) fn new(study: &str, fingerprint: Digest) -> Self {
         Self {
             format: FORMAT,
             wallaby: env!("CARGO_PKG_VERSION").to_owned(),

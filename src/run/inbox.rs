@@ -6,7 +6,7 @@ use crate::run::folder::{FolderError, Lock, RunFolder};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use wallaby_core::encoding::{Format, decode, encode};
+use wallaby_core::encoding::{decode, encode};
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
 
@@ -93,7 +93,7 @@ pub(crate) fn submit(folder: &RunFolder, event: &Event) -> Result<Delivery, Erro
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let key = if let Event::Once(key, _) = event { format!(".{key}") } else { String::new() };
     let name = format!("{FOLDER}/{now:032}-{}{key}.order", std::process::id());
-    let bytes = encode(event.bare(), Format::NEWEST);
+    let bytes = encode(event.bare());
     folder.write(&name, &bytes)?;
     let path = folder.join(&name);
     let started_at = Instant::now();

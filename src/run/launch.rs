@@ -23,7 +23,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wallaby_actors::executor::RestoreBlob;
 use wallaby_blobs::BlobStore;
-use wallaby_core::compat::Rules;
 use wallaby_core::ids::{Digest, NodeId};
 use wallaby_core::models::family_of;
 use wallaby_core::parameter::Parameter;
@@ -118,26 +117,26 @@ pub(crate) fn inspect_with_shards(
                 .plan(Arc::clone(&on_progress))
                 .map_err(|error| locate_data_error(&file, error))?;
             let [training, validation, _] = plan.rows();
-            let shares = plan.baseline.as_ref().map_or(&[][..], |baseline| &baseline.class_shares);
+            let shares = &plan.baseline.class_shares;
             if let Some(file) = file
                 .resolve_auto(&plan.problem, training + validation, shares)
-                .map_err(Error::Mistakes)?
+                .map_err(Error::StudyFile)?
             {
                 return inspect_with_shards(file, on_progress, find);
             }
-            (plan.problem.clone(), plan.remarks.clone(), InspectedData::Preprocessed(plan.into()))
+            (plan.problem.clone(), plan.warnings.clone(), InspectedData::Preprocessed(plan.into()))
         }
         DataLayout::Raw(raw) => {
             let plan =
                 raw.plan(source, on_progress).map_err(|error| locate_data_error(&file, error))?;
-            (plan.problem.clone(), plan.remarks.clone(), InspectedData::Raw(plan.into()))
+            (plan.problem.clone(), plan.warnings.clone(), InspectedData::Raw(plan.into()))
         }
         DataLayout::Files => {
             let shards = find(&file)?;
             (custom_problem, shards.warnings.clone(), InspectedData::Files(shards))
         }
     };
-    let spec = file.spec(&problem).map_err(Error::Mistakes)?;
+    let spec = file.spec(&problem).map_err(Error::StudyFile)?;
     Ok(InspectedStudy { file, data, problem, spec, warnings, archive: None })
 }
 
@@ -154,16 +153,16 @@ pub(crate) fn inspect_reusing(
     let rows: u64 = other.manifest.partitions.iter().chain(held_out).map(|blob| blob.rows).sum();
     let file = file
         .resolve_auto(&problem, rows as usize, shares)
-        .map_err(Error::Mistakes)?
+        .map_err(Error::StudyFile)?
         .unwrap_or(file);
     let other_file = StudyFile::parse(&other.document, "study.json", &[], &registry.declared());
-    if let Some(key) = file.data.difference(&other_file.map_err(Error::Mistakes)?.data) {
+    if let Some(key) = file.data.difference(&other_file.map_err(Error::StudyFile)?.data) {
         let why = format!("expected the same as in {name}, whose data is used");
         return Err(Error::Unfit(format!("data.{key}: {why}")));
     }
     let facts = StudyMetadata { table, baseline, ..StudyMetadata::new(problem.clone(), transform) };
     let data = InspectedData::Reused((other.manifest.clone(), facts).into());
-    let spec = file.spec(&problem).map_err(Error::Mistakes)?;
+    let spec = file.spec(&problem).map_err(Error::StudyFile)?;
     let warnings = vec![format!("it reuses the data of {name}")];
     Ok(InspectedStudy { file, data, problem, spec, warnings, archive: None })
 }
@@ -314,8 +313,7 @@ impl InspectedStudy {
             InspectedData::Absent => manifest_of(placeholder_parts(folder.path())?),
             InspectedData::Preprocessed(plan) => {
                 let parts = plan.write_partitions(folder.path()).map_err(failed)?;
-                facts.baseline =
-                    plan.baseline.as_ref().and_then(|it| BaselineScores::of(it, &plan.problem));
+                facts.baseline = BaselineScores::of(&plan.baseline, &plan.problem);
                 facts.transform = plan.transform;
                 manifest_of(parts)
             }
@@ -331,7 +329,7 @@ impl InspectedStudy {
             }
         };
         if file.data.shuffles {
-            Rules::for_partitions(&spec, manifest.partitions.len() as u32).store(&mut spec);
+            spec.shuffle_partitions(manifest.partitions.len() as u32);
         }
         facts.origin.clone_from(&file.origin);
         facts.epochs = spec.workload().uses_workers().then_some(spec.budget.epochs);

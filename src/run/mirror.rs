@@ -58,7 +58,7 @@ impl Settings {
         let path = folder.join(FILE);
         let Ok(bytes) = std::fs::read(&path) else { return Ok(None) };
         serde_json::from_slice(&bytes)
-            .map_err(|error| FolderError::Damaged { path, why: error.to_string() })
+            .map_err(|error| FolderError::Corrupt { path, why: error.to_string() })
     }
 
     fn write(&self, folder: &RunFolder) -> Result<(), FolderError> {
@@ -200,7 +200,7 @@ impl RunMirror {
     /// `None` if the run has no mirror.
     pub(crate) async fn start(run: &OpenRun) -> Result<Option<Self>, Error> {
         let Some(settings) = Settings::read(&run.folder)? else { return Ok(None) };
-        let corrupt = || FolderError::Damaged {
+        let corrupt = || FolderError::Corrupt {
             path: run.folder.join(FILE),
             why: Location::EXPECTED.to_owned(),
         };

@@ -83,7 +83,7 @@ impl PredictionInput {
         };
         let rows = match read(&inherited) {
             Err(first) if inherited != inferred => read(&inferred).map_err(|second| match first {
-                DataError::Mistakes(_) => first,
+                DataError::Diagnostics(_) => first,
                 _ => second,
             }),
             result => result,

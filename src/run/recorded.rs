@@ -452,7 +452,7 @@ pub(crate) fn replay(folder: &RunFolder, entries: &[JournalEntry]) -> Result<Stu
     })?;
     if folder.require()?.fingerprint != study.creation.fingerprint.to_string() {
         let why = "it names another study than the journal beside it".to_owned();
-        return Err(FolderError::Damaged { path: folder.join("run.json"), why }.into());
+        return Err(FolderError::Corrupt { path: folder.join("run.json"), why }.into());
     }
     Ok(study)
 }
@@ -460,8 +460,8 @@ pub(crate) fn replay(folder: &RunFolder, entries: &[JournalEntry]) -> Result<Stu
 /// Parses the study file stored in the journal.
 pub(crate) fn study_file(study: &Study, registry: &Registry) -> Result<StudyFile, Error> {
     let families = registry.declared();
-    let file = StudyFile::parse(&study.creation.document, "study.json", &[], &families);
-    let mut file = file.map_err(Error::Mistakes)?;
+    let file = StudyFile::parse_stored(&study.creation.document, &[], &families);
+    let mut file = file.map_err(Error::StudyFile)?;
     file.data.pin_defaults(&study.creation.manifest);
     if let Ok(StudyMetadata { problem, transform, .. }) = metadata_of(&study.creation) {
         file.data.pin_transform(problem, transform);
@@ -482,6 +482,16 @@ pub(crate) fn decode_metadata(folder: &RunFolder, study: &Study) -> Result<Study
 pub(crate) fn metadata_of(creation: &Creation) -> Result<StudyMetadata, Error> {
     serde_json::from_str(&creation.manifest.problem)
         .map_err(|error| Error::Unexpected(format!("the description of the data: {error}")))
+}
+
+/// Whether the data file would yield the study's partitions again. It does not if an earlier transform has
+/// cut them.
+pub(crate) fn has_rebuildable_partitions(study: &Study) -> bool {
+    let is_current =
+        |facts: StudyMetadata| facts.transform.version == wallaby_data::transform::VERSION;
+    study.can_rebuild_partitions()
+        && (study.creation.manifest.shards.is_some()
+            || metadata_of(&study.creation).is_ok_and(is_current))
 }
 
 /// Tells the user if a torn journal was repaired. That is not an error.

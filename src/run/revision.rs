@@ -140,7 +140,7 @@ impl Differences {
         }
         let mut reasons: Vec<String> = self.obstacles().collect();
         if !can_continue(study) {
-            reasons.push("it was cancelled, or started in format 1".to_owned());
+            reasons.push("it was cancelled, or its partitions cannot be rebuilt".to_owned());
         }
         Err(Error::Unfit(format!(
             "{title} cannot continue with these changes, and is left as it was:\n  {}\n--accept-changes takes \
@@ -171,11 +171,15 @@ impl Differences {
         if has_key_under(&SPACE_KEYS) {
             keys.push("search.sampler");
         }
-        let document = with_keys_of(&stored.document, &new.document, &keys);
+        let mut document = with_keys_of(&stored.document, &new.document, &keys);
+        // Only the user changes how trials resume, and no new default.
+        if !has_key_under(&["model.resumes"]) {
+            document = with_keys_of(&document, &stored.document, &["model.resumes"]);
+        }
         let stored_facts = metadata_of(stored)?;
-        let mut spec = StudyFile::parse(&document, "study.json", &[], &registry.declared())
+        let mut spec = StudyFile::parse_stored(&document, &[], &registry.declared())
             .and_then(|file| file.spec(&stored_facts.problem))
-            .map_err(Error::Mistakes)?;
+            .map_err(Error::StudyFile)?;
         spec.name.clone_from(&stored.spec.name);
         if let Some(unpruned) =
             spec.search.without_curves().filter(|_| stored.spec.search.promotion.is_none())
@@ -183,7 +187,10 @@ impl Differences {
             spec.search = unpruned;
         }
         spec.search.policy = stored.spec.search.policy;
-        study.rules().store(&mut spec);
+        spec.search.promotion = stored.spec.search.promotion;
+        spec.search.models_curves = stored.spec.search.models_curves;
+        spec.shuffles_order = stored.spec.shuffles_order;
+        spec.trains_in_visits = stored.spec.trains_in_visits;
 
         let StudyMetadata { sources, owner, origin, variables, .. } = metadata_of(new)?;
         let facts = StudyMetadata { sources, owner, origin, variables, ..stored_facts };
@@ -213,7 +220,7 @@ impl Differences {
 
 fn can_continue(study: &Study) -> bool {
     let is_final = matches!(study.phase, Phase::Ended(Conclusion::Cancelled | Conclusion::Misread));
-    !is_final && !study.began_in_format_1()
+    !is_final && study.can_rebuild_partitions()
 }
 
 /// The code files of `prepared` that differ from the stored ones. Comments do not count.

@@ -242,7 +242,7 @@ impl StudyShards {
         let visits = visits::plan(file, &mut arranged, &here, |_| None, &mut warnings);
         // The cache of this machine says nothing about a stored study's nodes.
         if !file.data.is_cached {
-            visits::require_room(file, (&arranged, visits.as_ref()), &here, &mut warnings)?;
+            visits::require_space(file, (&arranged, visits.as_ref()), &here, &mut warnings)?;
         }
         let shards =
             objects.identify(&arranged, store.as_ref(), |found| local.hash(file, found))?;

@@ -10,7 +10,6 @@ use super::folder::RunFolder;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
-use wallaby_core::encoding::{Format, encode};
 use wallaby_core::record::JournalEntry;
 use wallaby_util::atomic_file::{Access, AtomicFile, Durability, temporary_path};
 
@@ -40,7 +39,7 @@ impl TailWriter {
             self.rotate();
         }
         let Some(file) = &mut self.file else { return };
-        let record = encode(entry, Format::NEWEST);
+        let record = entry.encode();
         let frame = [&(record.len() as u32).to_le_bytes()[..], &record].concat();
         (self.next, self.bytes) = (self.next + 1, self.bytes + frame.len());
         if file.write_all(&frame).is_err() {

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use wallaby_actors::executor::StudyExecutor;
 use wallaby_blobs::BlobStore;
-use wallaby_core::compat::Rule;
 use wallaby_core::engine::{Start, UnitAttempt, check_decisions};
 use wallaby_core::ids::{Digest, SlotId, TrialId};
 use wallaby_core::program::History;
@@ -142,6 +141,13 @@ impl Verifier {
                     class_name(class)
                 )));
             }
+            Ok(ReplayOutcome::Different { unit, .. }) if !self.study.is_replayable(id) => {
+                return Err(Error::OtherNumerics(format!(
+                    "the checkpoint of {id} is not stored, and retraining here gives other bits: an \
+                     earlier release trained {unit} under other rules. Use that release; if the trial \
+                     completed, `wallaby weights --last` gives its last epoch"
+                )));
+            }
             Ok(ReplayOutcome::Different { what, .. }) => Err(what),
             Ok(ReplayOutcome::Completed(_)) => Err(format!("{id} never had state {target}")),
             // Without its data the checkpoint cannot be rebuilt.
@@ -171,24 +177,18 @@ impl Verifier {
         let mut starts: BTreeMap<Digest, Option<Digest>> = BTreeMap::new();
         let mut history = None;
         let mut told_epochs = None;
-        // Release 0.5 wrote other bytes for the same folder, so only the metrics of such a study compare.
-        let has_own_format = study.creation.spec.workload().is_hopping_function()
-            && !study.rules().has(Rule::Visits);
         for entry in self.entries.iter().skip(1) {
             let newest = study.trial(id).and_then(Trial::newest).map(|checkpoint| checkpoint.state);
             let input = newest.and_then(|state| starts.get(&state).copied().unwrap_or(newest));
-            if input == newest || has_own_format {
+            if input == newest {
                 history = study.trial(id).and_then(|trial| study.history(trial));
             }
             if let Some(commit) = commit_of(entry, id).filter(|commit| commit.output.is_snapshot())
             {
                 starts.insert(commit.output.state, input);
             } else if let Some(commit) = commit_of(entry, id) {
-                let mut reached = commit.output.state;
-                let mut rerun = || {
-                    let reached = has_own_format.then_some(&mut reached);
-                    self.rerun_unit(&study, commit, (input, history.clone()), checkpoints, reached)
-                };
+                let rerun =
+                    || self.rerun_unit(&study, commit, (input, history.clone()), checkpoints);
                 let epochs = study.trial(id).map(|trial| study.epochs_of(trial));
                 told_epochs = told_epochs.or(epochs);
                 let mut difference = rerun()?;
@@ -203,9 +203,7 @@ impl Verifier {
                     return Ok(ReplayOutcome::Different { what, equal: units, unit, class });
                 }
                 units += 1;
-                if reached != commit.output.state {
-                    starts.insert(commit.output.state, Some(reached));
-                } else if target == Some(reached) {
+                if target == Some(commit.output.state) {
                     return Ok(ReplayOutcome::ReachedTarget);
                 }
             }
@@ -234,15 +232,13 @@ impl Verifier {
         Ok(ReplayOutcome::Completed(units))
     }
 
-    /// Reruns one unit, and describes the first difference, if any. With `reached`, the checkpoint is
-    /// returned there instead of compared.
+    /// Reruns one unit, and describes the first difference, if any.
     fn rerun_unit(
         &self,
         study: &Study,
         commit: &Commit,
         (input, mut history): (Option<Digest>, Option<History>),
         checkpoints: &Arc<BlobStore>,
-        reached: Option<&mut Digest>,
     ) -> Result<Option<String>, Error> {
         let unit = commit.unit;
         let trial = study.trial(unit.trial).ok_or_else(|| unknown(unit.trial))?;
@@ -279,9 +275,7 @@ impl Verifier {
             return Ok(Some(format!("{unit}: {failure}")));
         }
         let expected = commit.output.state;
-        if let Some(reached) = reached {
-            *reached = state;
-        } else if state != expected {
+        if state != expected {
             return Ok(Some(format!("{unit}: state {state}, journaled {expected}")));
         }
         if let (UnitStep::Train(_), Some(found)) =

@@ -152,7 +152,7 @@ impl Service {
         let users = block_on(client.call(operations::list_users()))?;
         let describe = |(name, user): (String, User)| responses::User {
             name,
-            role: user.rights,
+            role: user.role,
             until: timestamp::iso(user.until),
         };
         Ok(users.into_iter().map(describe).collect())
@@ -167,7 +167,7 @@ impl Service {
         }
         let token = new_token()?;
         let until = Timestamp(Clock::start().now().0 + days * DAY_MILLIS);
-        let user = User { rights: request.role, token: Digest::of(token.as_bytes()), until };
+        let user = User { role: request.role, token: Digest::of(token.as_bytes()), until };
         block_on(client.call(operations::set_user(name, &user)))?;
         let until = timestamp::minute(until);
         self.warn(&format!("this token is shown once; it grants this role until {until} (UTC)"));

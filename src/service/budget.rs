@@ -74,10 +74,8 @@ pub(super) fn extended_budget(
     let overrides: Vec<String> =
         changed.iter().map(|(key, text)| format!("budget.{key}={text}")).collect();
     let parsed = reparse(recorded, &overrides, registry)?.budget;
-    // Scripts pass it to studies with a time budget, which had a lag by default before 0.5.
     let spec = &study.creation.spec;
-    let is_tolerated = spec.search.sampler.learns() && spec.budget.limits_time();
-    if request.lag.is_some() && study.lag_limit().is_none() && !is_tolerated {
+    if request.lag.is_some() && study.lag_limit().is_none() {
         return Err(Error::Usage(LAG_UNUSED.to_owned()));
     }
     if let Some(lag) = request.lag.filter(|lag| !LAGS.contains(lag)) {
@@ -267,7 +265,7 @@ pub(super) fn check_extension(
     let is_enqueued = inbox::pending(&recorded.folder)
         .iter()
         .flatten()
-        .any(|request| matches!(request.event.bare(), Event::ConfigWanted(..)));
+        .any(|request| matches!(request.event.bare(), Event::ConfigRequested(..)));
     let is_useful = outlasts_programs
         || is_enqueued && budget.trials > before.trials
         || budget.trial_timeout_seconds != before.trial_timeout_seconds;
@@ -299,7 +297,7 @@ pub(super) fn check_extension(
             clone.id
         ));
     }
-    if study.began_in_format_1() {
+    if !study.can_rebuild_partitions() {
         check_migrated(recorded, budget, warn)?;
     }
     Ok(())
@@ -336,7 +334,7 @@ pub(super) fn reparse(
 ) -> Result<StudyFile, Error> {
     let families = registry.declared();
     let document = &recorded.study.creation.document;
-    StudyFile::parse(document, "study.json", overrides, &families).map_err(|diagnostics| {
+    StudyFile::parse_stored(document, overrides, &families).map_err(|diagnostics| {
         let message = diagnostics.to_string().replace("--set budget.", "--");
         Error::Usage(
             message

@@ -75,7 +75,7 @@ impl Service {
             check_extension(&recorded, &budget, |warning| self.warn(warning))?;
             drop(recorded);
             self.record_revision(&*handle, revision.as_ref(), None)?;
-            let delivery = handle.send(Event::BudgetWanted(budget).once(key))?;
+            let delivery = handle.send(Event::BudgetRequested(budget).once(key))?;
             Ok(self.accept(&*handle, study, delivery, format!("{study} has its new budget")))
         })
     }
@@ -122,7 +122,7 @@ impl Service {
             let has_budget = allows_another_trial(&recorded)?;
             let host = PythonHost::for_recorded(&recorded);
             drop(recorded);
-            match handle.send(Event::ConfigWanted(config).once(key))? {
+            match handle.send(Event::ConfigRequested(config).once(key))? {
                 _ if !has_budget && host.is_some() => self.warn(&format!(
                     "its budget is spent: {} with more `trials` runs this trial",
                     resume_hint(&*handle, study)
@@ -157,7 +157,7 @@ impl Service {
         drop(recorded);
         self.record_revision(&*handle, revision.as_ref(), None)?;
         let message = format!("queued again: {}", truncated_list(&trials));
-        Ok(self.accept(&*handle, study, handle.send(Event::RetryWanted(trials))?, message))
+        Ok(self.accept(&*handle, study, handle.send(Event::RetryRequested(trials))?, message))
     }
 
     pub(super) fn accept(

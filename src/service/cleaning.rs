@@ -1,13 +1,11 @@
 //! Cleans the studies of a cluster: deletes the checkpoints of the trials that they do not keep.
 
 use super::Service;
-use super::cluster_study::require;
 use crate::api::roles::Operation;
 use crate::cluster::block_on;
 use crate::error::Error;
 use wallaby_actors::cluster::api_types::{StudyInfo, StudyPhase};
 use wallaby_actors::cluster::operations;
-use wallaby_core::compat::Feature;
 use wallaby_core::ids::Timestamp;
 
 /// What cleaning a study would delete.
@@ -23,7 +21,6 @@ impl Service {
     /// For these studies, or else for all, those that have ended first.
     pub(crate) fn cleanable(&self, names: &[String]) -> Result<Vec<Cleanable>, Error> {
         let client = self.client(Operation::ShowLoad)?;
-        require(client, [Feature::Cleaning])?;
         let mut studies = if names.is_empty() { self.status(None)? } else { Vec::new() };
         studies.sort_by_key(|study| study.updated_at);
         for name in names {

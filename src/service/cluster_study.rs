@@ -25,7 +25,6 @@ use wallaby_actors::cluster::api_types::{PriorityBody, StudyPhase, WantedPhase};
 use wallaby_actors::cluster::operations;
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::label::{Label, LabelChange};
-use wallaby_core::compat::Feature;
 use wallaby_core::engine::Event;
 use wallaby_core::ids::Digest;
 use wallaby_core::spec::Budget;
@@ -34,19 +33,6 @@ use wallaby_train::exported;
 
 /// How long a deletion waits for the programs of a cancelled study to exit.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Fails, naming the outdated nodes, unless every node has these features. An outdated leader might
-/// ignore one silently.
-pub(super) fn require(
-    client: &Client,
-    features: impl IntoIterator<Item = Feature>,
-) -> Result<(), Error> {
-    let Some(feature) = Feature::newest(features) else { return Ok(()) };
-    match block_on(client.missing_upgrade(feature))? {
-        Some(why) => Err(Error::Usage(why)),
-        None => Ok(()),
-    }
-}
 
 /// Packs the project for a cluster, without its secret.
 pub(super) fn with_snapshot(
@@ -192,7 +178,6 @@ impl StudyHandle for ClusterStudy {
 
     fn send(&self, event: Event) -> Result<ChangeOutcome, Error> {
         let Self { client, name } = self;
-        require(client, Feature::of_event(&event))?;
         let request = operations::event_request(name, &event)
             .ok_or_else(|| Error::Unexpected(format!("no endpoint takes {event:?}")))?;
         if let Err(error) = block_on(client.call(request)) {
@@ -212,7 +197,6 @@ impl StudyHandle for ClusterStudy {
     }
 
     fn revise(&self, prepared: &PreparedStudy, lowered: Option<Budget>) -> Result<(), Error> {
-        require(&self.client, [Feature::Revisions])?;
         let creation = &prepared.creation;
         if creation.spec.workload().is_user_code() && creation.manifest.code.is_none() {
             return Err(Error::Unfit(format!(
@@ -221,7 +205,7 @@ impl StudyHandle for ClusterStudy {
             )));
         }
         if let Some(budget) = lowered {
-            self.send(Event::BudgetWanted(budget))?;
+            self.send(Event::BudgetRequested(budget))?;
         }
         block_on(
             Submission::new(prepared, Some(self.name.clone()), None).send(&self.client, |_| ()),

@@ -122,7 +122,7 @@ impl Service {
             ));
         }
         let runnable = if extends {
-            let outcome = handle.send(Event::BudgetWanted(budget))?;
+            let outcome = handle.send(Event::BudgetRequested(budget))?;
             self.accept(handle, &name, outcome, String::new()).runnable
         } else {
             handle.claim()?

@@ -50,8 +50,8 @@ impl LocalStudy {
                 !has_ended || !inbox::pending(&self.0).is_empty()
             }
             // The configuration waits for the next process that runs the study.
-            Event::ConfigWanted(_) => false,
-            Event::SteeringWanted(_, steering) => steering.trains(),
+            Event::ConfigRequested(_) => false,
+            Event::SteeringRequested(_, steering) => steering.trains(),
             other => other.may_reopen_study(),
         }
     }
@@ -238,7 +238,7 @@ impl StudyHandle for LocalStudy {
         folder.require()?;
         let needs_code = self.needs_code(&event);
         let only_ranks = match event.bare() {
-            Event::SteeringWanted(_, Steering::Exclude | Steering::Include) => true,
+            Event::SteeringRequested(_, Steering::Exclude | Steering::Include) => true,
             Event::ResumeRequested => !needs_code,
             _ => false,
         };
@@ -270,7 +270,7 @@ impl StudyHandle for LocalStudy {
         }
         match (delivery, &event) {
             (Delivery::Delivered, _) => Ok(ChangeOutcome::Applied),
-            (Delivery::Idle(lock), Event::SteeringWanted(trial, steering))
+            (Delivery::Idle(lock), Event::SteeringRequested(trial, steering))
                 if !steering.trains() =>
             {
                 inbox::withdraw(folder, &event);

@@ -175,6 +175,19 @@ impl Service {
             None if trials.is_empty() => out("no trial yet: nothing to verify".to_owned()),
             None => {}
         }
+        if let Some(first) = study.upgraded_from() {
+            out(match study.trial(first) {
+                Some(_) => format!(
+                    "an earlier release started this study under other rules: it is replayed from {first} on"
+                ),
+                None => {
+                    "an earlier release started all trials under other rules: only trials that are \
+                         added can be replayed"
+                        .to_owned()
+                }
+            });
+            trials.retain(|trial| study.is_replayable(*trial));
+        }
         let mut different = 0;
         let mut unchecked = 0;
         let count = trials.len();
@@ -194,9 +207,7 @@ impl Service {
                 }
             });
         }
-        if only.is_none() && study.began_in_format_1() {
-            out("decisions not checked: format 1 had other samplers and policies".to_owned());
-        } else if only.is_none() {
+        if only.is_none() {
             let differs = |what| Error::CheckFailed(format!("a replayed decision differs: {what}"));
             let decisions = verifier.check_decisions().map_err(differs)?;
             out(format!("{decisions} decisions, each follows from the results"));

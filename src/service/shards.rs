@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState, ShardsRequest, ShardsResponse};
-use wallaby_core::compat::Feature;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Manifest, StorePrefixes};
 use wallaby_data::shards::{Arranged, full_name, is_s3};
@@ -113,11 +112,7 @@ impl Service {
             |shard: &MatchedFile| holders(shard).is_some_and(|it| it.len() == trainers.len());
         let is_cached = match stored {
             Some(manifest) => manifest.is_cached(),
-            None => {
-                !trainers.is_empty()
-                    && all_read(&arranged.partitions[0][0])
-                    && block_on(client.missing_upgrade(Feature::CachedShards))?.is_none()
-            }
+            None => !trainers.is_empty() && all_read(&arranged.partitions[0][0]),
         };
         let mut store = objects.prefixes(&arranged).filter(|_| is_cached);
         if let Some(store) = &mut store {
@@ -135,7 +130,7 @@ impl Service {
         let on_disk = |shard: &MatchedFile| holders(shard).filter(|_| !is_s3(&shard.pattern));
         let visits = visits::plan(file, &mut arranged, &planned, on_disk, &mut warnings);
         if stored.is_none() {
-            visits::require_room(file, (&arranged, visits.as_ref()), &planned, &mut warnings)?;
+            visits::require_space(file, (&arranged, visits.as_ref()), &planned, &mut warnings)?;
         }
         let responses = query_nodes(client, assign(&arranged, store.as_ref(), &readers, &nodes))
             .map_err(|why| data_key_error(file, "path", why))?;

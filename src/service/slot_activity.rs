@@ -66,7 +66,7 @@ mod tests {
             slots,
             api: "a:1".to_owned(),
             state: NodeState::Alive,
-            boot: 1,
+            incarnation_number: 1,
             version: String::new(),
             commit: None,
             partitions: 0,

@@ -221,7 +221,7 @@ impl Service {
         recorded.study.check_steering(trial, &steering).map_err(Error::Usage)?;
         drop(recorded);
         self.record_revision(handle, revision.as_ref(), None)?;
-        let outcome = handle.send(Event::SteeringWanted(trial, steering).once(key))?;
+        let outcome = handle.send(Event::SteeringRequested(trial, steering).once(key))?;
         Ok(self.accept(handle, study, outcome, message))
     }
 }

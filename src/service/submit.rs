@@ -1,6 +1,6 @@
 //! Submits a study file to a cluster, after checking that its nodes can run it.
 
-use super::cluster_study::{require, with_snapshot};
+use super::cluster_study::with_snapshot;
 use super::eligibility::{check_nodes, free_bytes, idle_slots, live_slots, selected_nodes};
 use super::shards::trains;
 use super::submission::SubmissionOutcome;
@@ -14,7 +14,7 @@ use crate::report::idle_slots::forecast;
 use crate::report::request;
 use crate::run::advice::study_warnings;
 use crate::run::code::resources;
-use crate::run::launch::{InspectedStudy, PreparedStudy};
+use crate::run::launch::PreparedStudy;
 use crate::run::memory_check::first_oversized_trial;
 use crate::run::revision::Differences;
 use crate::run::same_study::{adopt, match_data};
@@ -22,15 +22,12 @@ use crate::run::shards;
 use crate::study_file::StudyFile;
 use std::time::{Duration, Instant};
 use wallaby_actors::cluster::api_types::{NodeInfo, NodeState};
-use wallaby_core::compat::{Feature, Rules};
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{JournalEntry, Record};
 use wallaby_core::resources::{Capacity, Request};
-use wallaby_core::spec::Spec;
 use wallaby_core::study::{Phase, Study};
 use wallaby_data::ProgressCallback;
 use wallaby_programs::project::archive;
-use wallaby_programs::{NESTED, own_name};
 use wallaby_train::DeviceKind;
 
 /// How long to retry a cluster that may still be starting.
@@ -77,17 +74,10 @@ impl Service {
         let name = options.name.clone().unwrap_or_else(|| file.name.clone());
         let stored =
             block_on(stored_records(&*self.records_client(Operation::BeginStudy)?, &name))?;
-        if stored.is_empty() {
-            // Outdated nodes cannot look for shards.
-            require(client, Feature::of_workload(file.workload(), file.search.policy))?;
-        }
         let current = Study::replay(&stored).ok();
         let manifest = current.as_ref().map(|study| &study.creation.manifest);
         let find_shards = |file: &StudyFile| self.find_shards(file, manifest);
         let inspection = self.analyse(file, options.data_of.as_deref(), on_rows, &find_shards)?;
-        if stored.is_empty() {
-            require(client, required_features(&inspection))?;
-        }
         let mut inspection = with_snapshot(inspection, client)?;
         if let Some(study) = current.as_ref()
             && !options.restores
@@ -128,7 +118,6 @@ impl Service {
                 Some(device.to_string());
         }
         if options.preempts_all {
-            require(client, [Feature::Preemption])?;
             prepared.creation.spec.scheduling.get_or_insert_default().preempts_all = Some(true);
         }
         prepared.creation.spec.search.fit_lag(live_slots(&nodes));
@@ -141,13 +130,11 @@ impl Service {
             ),
             None => {}
         }
-        if stored.is_empty() {
-            self.drop_unsupported_rules(client, &mut prepared.creation.spec)?;
-            if let Some(forecast) =
+        if stored.is_empty()
+            && let Some(forecast) =
                 forecast(&prepared.creation.spec, &prepared.file.stated, live_slots(&nodes))
-            {
-                self.warn(&forecast);
-            }
+        {
+            self.warn(&forecast);
         }
         self.recognise(&name, &mut prepared, &stored, current.as_ref(), options.restores)?;
         let sent = block_on(
@@ -179,19 +166,6 @@ impl Service {
             request,
             finished: current.is_some_and(|study| matches!(study.phase, Phase::Ended(_))),
         })
-    }
-
-    /// Lets a new study do without the optional rules that some node lacks, and says so.
-    fn drop_unsupported_rules(&self, client: &Client, spec: &mut Spec) -> Result<(), Error> {
-        for rule in Rules::of(spec).iter() {
-            if let Some((feature, fallback)) = rule.feature().zip(rule.fallback())
-                && let Some(why) = block_on(client.missing_upgrade(feature))?
-            {
-                self.warn(&format!("{why}; {fallback}"));
-                Rules::of(spec).with(rule, false).store(spec);
-            }
-        }
-        Ok(())
     }
 
     /// Replaces the definition in `prepared` by the stored one, if they are the same study.
@@ -310,20 +284,6 @@ impl Service {
     }
 }
 
-/// The features that a new study cannot do without.
-fn required_features(inspection: &InspectedStudy) -> Vec<Feature> {
-    let spec = &inspection.spec;
-    let optional = || Rules::of(spec).iter().filter(|rule| rule.fallback().is_some());
-    let is_nested = spec.models.0.iter().any(|model| model.contains_key(NESTED));
-    let is_renamed = spec.search.space.domains.keys().any(|name| own_name(name) != name);
-    let mut features = Feature::of_spec(spec);
-    features.retain(|feature| optional().all(|rule| rule.feature() != Some(*feature)));
-    features.extend(inspection.problem.folds.is_some().then_some(Feature::Folds));
-    features.extend(inspection.file.data.visits.map(|_| Feature::RecordedVisits));
-    features.extend((is_nested || is_renamed).then_some(Feature::NestedSpace));
-    features
-}
-
 /// The worker with the least memory, which any trial may be scheduled on.
 fn smallest_worker(nodes: &[NodeInfo]) -> Option<&NodeInfo> {
     let is_leaving = |node: &&NodeInfo| matches!(node.state, NodeState::Left | NodeState::Draining);
@@ -355,12 +315,6 @@ fn check_program_nodes(
         ))
     });
     let capacities: Vec<_> = capacities.collect();
-    if capacities.is_empty() {
-        return Err(Error::Usage(
-            "the nodes run an older release, which cannot take code as a blob: upgrade them"
-                .to_owned(),
-        ));
-    }
     resources::require(request, &capacities)?;
     let names = |nodes: &[&NodeInfo]| {
         nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")

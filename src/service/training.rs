@@ -484,7 +484,7 @@ fn announce(run: &OpenRun, numerics: Digest, view: &dyn Frontend) {
     }
     let mut spec = study.creation.spec.clone();
     for request in inbox::pending(&run.folder).into_iter().flatten() {
-        if let Event::BudgetWanted(budget) = *request.event.bare() {
+        if let Event::BudgetRequested(budget) = *request.event.bare() {
             spec.budget = budget;
         }
     }

@@ -1,7 +1,6 @@
 //! `submit --env`: environment variables that travel with a study, encrypted with the cluster's secret.
 
 use super::Service;
-use super::cluster_study::require;
 use super::submit::stored_records;
 use crate::api::roles::Operation;
 use crate::cluster::block_on;
@@ -10,7 +9,6 @@ use crate::run::launch::PreparedStudy;
 use crate::run::recorded::metadata_of;
 use std::collections::BTreeMap;
 use wallaby_actors::cluster::operations;
-use wallaby_core::compat::Feature;
 use wallaby_core::record::Creation;
 use wallaby_core::study::Study;
 
@@ -31,7 +29,6 @@ impl Service {
             )));
         }
         let client = self.client(Operation::BeginStudy)?;
-        require(client, [Feature::Variables])?;
         self.variables = block_on(client.call(operations::encrypt_variables(&values)))?;
         Ok(self)
     }

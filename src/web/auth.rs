@@ -252,7 +252,7 @@ impl Sessions {
         };
         let is_expired = user.until <= now;
         let name = Some(name.clone());
-        let role = user.rights;
+        let role = user.role;
         (!is_expired).then_some(Principal { name, role, session_end })
     }
 
@@ -383,11 +383,8 @@ mod tests {
     fn expired_token_and_its_sessions_are_rejected() {
         let sessions = Sessions([7; 32]);
         for (until, is_known) in [(u64::MAX, true), (1, false)] {
-            let user = User {
-                rights: UserRole::User,
-                token: Digest::of(b"token"),
-                until: Timestamp(until),
-            };
+            let user =
+                User { role: UserRole::User, token: Digest::of(b"token"), until: Timestamp(until) };
             let users = BTreeMap::from([("ann".to_owned(), user)]);
             for presented in ["token", &sessions.sign("ann", &user, u64::MAX, u64::MAX)] {
                 assert_eq!(

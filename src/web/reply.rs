@@ -93,7 +93,7 @@ impl Reply for Ack {
 
     fn into_response(self, reply_context: ReplyContext) -> Result<Response, Error> {
         Reply::into_response(
-            Json(Ack { remarks: reply_context.warnings_text(), ..self }),
+            Json(Ack { warnings: reply_context.warnings_text(), ..self }),
             reply_context,
         )
     }

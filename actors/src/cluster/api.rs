@@ -25,9 +25,7 @@ mod users;
 pub(crate) use context::ApiContext;
 pub(crate) use shards::DataRoots;
 
-use super::api_types::{
-    AFTER_HEADER, ANCESTORS_HEADER, CLUSTER_HEADER, Hello, JournalEntries, Voter,
-};
+use super::api_types::{ANCESTORS_HEADER, CLUSTER_HEADER, Hello, JournalEntries, Voter};
 use super::raft_transport::named_call;
 use crate::directory::{NodeLiveness, keys};
 use axum::Router;
@@ -119,13 +117,9 @@ async fn add_cluster_headers(
     let cluster = context
         .directory()
         .cluster()
-        .filter(|_| value(keys::FOUNDED).as_deref() == Some(keys::YES));
+        .filter(|_| value(keys::BOOTSTRAPPED).as_deref() == Some(keys::YES));
     let cluster = cluster.map(|cluster| cluster.to_string());
-    for (header, value) in [
-        (CLUSTER_HEADER, cluster),
-        (AFTER_HEADER, value(keys::AFTER)),
-        (ANCESTORS_HEADER, value(keys::ANCESTORS)),
-    ] {
+    for (header, value) in [(CLUSTER_HEADER, cluster), (ANCESTORS_HEADER, value(keys::ANCESTORS))] {
         if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
             response.headers_mut().insert(header, value);
         }
@@ -145,11 +139,10 @@ async fn hello(State(context): State<ApiContext>) -> Json<Hello> {
     let voter = |id: NodeId| Voter { id: id.0, name: context.name_of(id) };
     Json(Hello {
         protocol: context.directory().common_protocol(),
-        outdated: context.directory().outdated(),
         version: context.version().to_owned(),
         name: context.name().to_owned(),
         id: context.id().0,
-        boot: context.boot(),
+        incarnation_number: context.incarnation_number(),
         uptime_millis: context.uptime().as_millis() as u64,
         cluster: context.directory().cluster().map(|cluster| cluster.to_string()),
         voters: voters.into_iter().map(voter).collect(),

@@ -25,20 +25,11 @@ pub use submission::{
 
 use serde::{Deserialize, Serialize};
 
-/// The oldest protocol version of this build; see [`wallaby_links::protocol`].
-pub const PROTOCOL: u32 = wallaby_links::protocol::Protocols::SUPPORTED.oldest;
-
-/// The header that carries [`PROTOCOL`].
-pub const PROTOCOL_HEADER: &str = wallaby_links::protocol::OLDEST_HEADER;
-
 /// The response header with the node's cluster id.
 pub const CLUSTER_HEADER: &str = "wallaby-cluster";
 
 /// The comma-separated ids of all clusters that this one replaces.
 pub const ANCESTORS_HEADER: &str = "wallaby-ancestors";
-
-/// The response header with the id of the cluster that this one replaces after a forced recovery.
-pub const AFTER_HEADER: &str = "wallaby-cluster-after";
 
 /// The header that marks the responses of a node without a leader; see
 /// [`Leaderless`](wallaby_core::cluster::leaderless::Leaderless).

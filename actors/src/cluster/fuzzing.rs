@@ -23,11 +23,11 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let digest = Digest::of(b"blob");
     let report = NodeReport {
         node: NodeId(3),
-        boot: 17,
+        incarnation_number: 17,
         name: "node3".to_owned(),
         slots: 2,
         numerics: digest,
-        room: 1 << 40,
+        free_bytes: 1 << 40,
         held: vec![(digest, Stamp(3))],
         draining: false,
         told: vec![(StudyId(1), Event::SlotLost(SlotId { node: NodeId(3), index: 1 }))],
@@ -46,13 +46,16 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let holds =
         NodeMessage::Holds { blobs: vec![(digest, Stamp(3)); 2], more: false, checksum: None };
     let messages = [
-        Message::Order(Term(3), LeaderMessage::Report),
-        Message::Order(Term(3), copy),
-        Message::Beat(Term(3), 7),
-        Message::News(Term(3), NodeMessage::Beat(7)),
-        Message::News(Term(3), NodeMessage::Report { report: Box::new(report), more: true }),
-        Message::News(Term(3), holds),
-        Message::News(Term(3), NodeMessage::Missed { blob: digest, why: "it is gone".to_owned() }),
+        Message::FromLeader(Term(3), LeaderMessage::Report),
+        Message::FromLeader(Term(3), copy),
+        Message::Heartbeat(Term(3), 7),
+        Message::FromNode(Term(3), NodeMessage::Heartbeat(7)),
+        Message::FromNode(Term(3), NodeMessage::Report { report: Box::new(report), more: true }),
+        Message::FromNode(Term(3), holds),
+        Message::FromNode(
+            Term(3),
+            NodeMessage::Missed { blob: digest, why: "it is gone".to_owned() },
+        ),
     ];
     let envelopes = [Envelope::Message(messages[0].encode()), Envelope::Credit(1 << 20)];
     let envelopes = envelopes.iter().map(|envelope| ("envelope", envelope.encode("node1#17")));

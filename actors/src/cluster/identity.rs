@@ -70,10 +70,10 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// A new node, whose id is derived from its name and incarnation number `boot`.
-    pub(crate) fn new(name: &str, boot: u64, secret: &str) -> Self {
+    /// A new node, whose id is derived from its name and incarnation number `incarnation_number`.
+    pub(crate) fn new(name: &str, incarnation_number: u64, secret: &str) -> Self {
         let mut hasher = blake3::Hasher::new();
-        hasher.update(&boot.to_le_bytes()).update(name.as_bytes());
+        hasher.update(&incarnation_number.to_le_bytes()).update(name.as_bytes());
         let [a, b, c, d, e, ..] = *hasher.finalize().as_bytes();
         // 40 bits are short enough to read, and exact in every JSON parser.
         let id = u64::from_le_bytes([a, b, c, d, e, 0, 0, 0]);

@@ -20,7 +20,7 @@ use windows::Windows;
 /// The maximum size of a message. Larger payloads go over HTTP.
 pub const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 /// The flow-control window: the bytes in flight to one peer that it has not taken from its inbox.
-pub const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
+pub(crate) const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 
 /// A fixed cost per message, so that empty ones are bounded too.
 const MESSAGE_OVERHEAD_BYTES: u64 = 64;

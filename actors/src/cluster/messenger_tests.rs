@@ -60,7 +60,11 @@ async fn messages_to_self_are_delivered_and_flow_controlled() {
 async fn without_a_session_nothing_is_sent() {
     let (messenger, _inbox) = open("alone#1").await;
     assert_eq!(messenger.send("nobody#1", vec![]), Err(MessengerError::NoSession));
-    assert_eq!(messenger.send("alone#2", vec![]), Err(MessengerError::NoSession), "another boot");
+    assert_eq!(
+        messenger.send("alone#2", vec![]),
+        Err(MessengerError::NoSession),
+        "another incarnation"
+    );
 }
 
 #[tokio::test]

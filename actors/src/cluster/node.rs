@@ -236,10 +236,10 @@ impl ClusterNode {
         args: ClusterNodeArgs,
         fail: mpsc::Sender<ClusterNodeError>,
     ) -> Result<Self, ClusterNodeError> {
-        let boot = new_incarnation_number();
-        let folder = Arc::new(NodeFolder::open(&args, boot)?);
+        let incarnation_number = new_incarnation_number();
+        let folder = Arc::new(NodeFolder::open(&args, incarnation_number)?);
         let process = register_process(folder.path())?;
-        let (mut links, messages) = Links::open(&args, boot, &folder, &fail).await?;
+        let (mut links, messages) = Links::open(&args, incarnation_number, &folder, &fail).await?;
         if let Some(address) = args.metrics {
             metrics::listen(address, links.api.clone()).await?;
         }
@@ -256,10 +256,10 @@ impl ClusterNode {
         keeper.folder.set_cluster(cluster, false)?;
         links.directory.set_cluster(cluster);
         links.gossip.set(keys::CLUSTER, cluster.to_string());
-        links.gossip.set(keys::FOUNDED, keys::YES.to_owned());
+        links.gossip.set(keys::BOOTSTRAPPED, keys::YES.to_owned());
         tokio::spawn(Arc::clone(&keeper).follow_successor(cluster));
 
-        let worker = worker_args(&args, boot, &folder, &links)?;
+        let worker = worker_args(&args, incarnation_number, &folder, &links)?;
         let Worker { supervisor, activity, executors } =
             keeper.assembly.start_worker(worker).await.map_err(died)?;
         let exit_cause = ExitCause::watch(supervisor.get_cell()).await.map_err(died)?;
@@ -489,7 +489,7 @@ async fn find_cluster(
 
 fn worker_args(
     args: &ClusterNodeArgs,
-    boot: u64,
+    incarnation_number: u64,
     folder: &NodeFolder,
     links: &Links,
 ) -> Result<WorkerArgs, ClusterNodeError> {
@@ -497,12 +497,12 @@ fn worker_args(
         .map_err(|source| ClusterNodeError::Folder { path: folder.running(), source })?;
     let properties = NodeProperties {
         node: folder.identity().node(),
-        life: Incarnation::new(&folder.identity().name, boot),
+        incarnation: Incarnation::new(&folder.identity().name, incarnation_number),
         slots: args.slots,
         numerics: args.numerics,
         capacity: args.capacity,
         device: Some(args.device.clone()),
-        blobs_a_letter: BLOBS_PER_MESSAGE,
+        blobs_per_message: BLOBS_PER_MESSAGE,
         labels: args.labels.clone(),
     };
     Ok(WorkerArgs {

@@ -22,7 +22,7 @@ pub(crate) fn call_name(call: Call) -> &'static str {
         Call::PreVote => "prevote",
         Call::Abdicate => "abdicate",
         Call::Snapshot => "snapshot",
-        Call::Beat => "beat",
+        Call::Heartbeat => "beat",
     }
 }
 

@@ -57,7 +57,7 @@ impl Summary {
             NodeEvent::Listed(_, blobs, free_bytes) => {
                 summary.detail(format_args!("{} blobs, {free_bytes} bytes free", blobs.len()))
             }
-            NodeEvent::Beat(_) | NodeEvent::Reported(..) => summary.periodic(),
+            NodeEvent::Heartbeat(_) | NodeEvent::Reported(..) => summary.periodic(),
             NodeEvent::DrainRequested => summary,
         }
     }
@@ -86,7 +86,7 @@ impl Summary {
             ClusterEvent::Study { study, event } => Self::of_study_event(*study, event),
             ClusterEvent::Prioritised { study, .. }
             | ClusterEvent::Labelled { study, .. }
-            | ClusterEvent::Told { study, .. }
+            | ClusterEvent::Notified { study, .. }
             | ClusterEvent::Removed(study) => summary.study(*study),
             ClusterEvent::Arrived { node, blob, .. } => {
                 summary.blob(*blob).detail(format_args!("on id {}", node.0))
@@ -102,9 +102,9 @@ impl Summary {
 
     pub(super) fn of_message(message: &Message) -> Self {
         match message {
-            Message::Order(term, order) => Self::of_order(order).term(*term),
-            Message::News(term, body) => Self::of_node_message(body).term(*term),
-            Message::Beat(term, _) => Self::of_variant(message).term(*term).periodic(),
+            Message::FromLeader(term, order) => Self::of_order(order).term(*term),
+            Message::FromNode(term, body) => Self::of_node_message(body).term(*term),
+            Message::Heartbeat(term, _) => Self::of_variant(message).term(*term).periodic(),
         }
     }
 
@@ -118,11 +118,11 @@ impl Summary {
                 report.told.len(),
                 report.draining
             )),
-            NodeMessage::Told(study, event, _) => Self::of_study_event(*study, event),
+            NodeMessage::Event(study, event, _) => Self::of_study_event(*study, event),
             NodeMessage::Arrived { blob, .. } | NodeMessage::Corrupt(blob) => summary.blob(*blob),
             NodeMessage::Missed { blob, why } => summary.blob(*blob).detail(why),
             NodeMessage::SlotLost(slot) => summary.slot(*slot),
-            NodeMessage::Beat(_) => summary.periodic(),
+            NodeMessage::Heartbeat(_) => summary.periodic(),
             NodeMessage::Holds { .. } | NodeMessage::WantsToDrain => summary,
         }
     }
@@ -135,11 +135,11 @@ impl Summary {
             }
             ClusterRecord::Placed { study, .. }
             | ClusterRecord::Prioritised { study, .. }
-            | ClusterRecord::Wanted { study, .. }
+            | ClusterRecord::StateRequested { study, .. }
             | ClusterRecord::Removed { study }
             | ClusterRecord::Labelled { study, .. }
-            | ClusterRecord::Told { study, .. } => summary.study(*study),
-            ClusterRecord::Noted(entry) => Self::of_event_kind(&entry.what),
+            | ClusterRecord::Notified { study, .. } => summary.study(*study),
+            ClusterRecord::Logged(entry) => Self::of_event_kind(&entry.what),
             _ => summary,
         }
     }
@@ -202,7 +202,7 @@ impl Summary {
         let summary = Self::of_variant(event_kind);
         match event_kind {
             // These quote a webhook's error and the output of user code.
-            EventKind::StudyNotTold { study, .. } => summary.detail(study),
+            EventKind::WebhookFailed { study, .. } => summary.detail(study),
             EventKind::NodeQuarantined { name, .. } => summary.detail(name),
             _ => summary.detail(event_kind),
         }
@@ -322,9 +322,9 @@ mod tests {
             fence: Fence { term: Term(3), attempt: 9 },
             input: None,
         };
-        let body = NodeMessage::Told(StudyId(4), Event::UnitFailed(attempt, failure), None);
+        let body = NodeMessage::Event(StudyId(4), Event::UnitFailed(attempt, failure), None);
         let command =
-            NodeCommand::Send(Incarnation::new("leader", 1), Message::News(Term(3), body));
+            NodeCommand::Send(Incarnation::new("leader", 1), Message::FromNode(Term(3), body));
         Summary::of_node_command(&command)
     }
 
@@ -340,8 +340,8 @@ mod tests {
     #[test]
     fn program_output_and_webhook_errors_are_left_out() {
         let secret = || "hunter2".to_owned();
-        let webhook = ClusterEvent::Told { study: StudyId(0), records: 1, why: Some(secret()) };
-        let not_delivered = EventKind::StudyNotTold { study: "study".to_owned(), why: secret() };
+        let webhook = ClusterEvent::Notified { study: StudyId(0), records: 1, why: Some(secret()) };
+        let not_delivered = EventKind::WebhookFailed { study: "study".to_owned(), why: secret() };
         for summary in [
             failed_unit(Failure::Program(secret())),
             Summary::of_cluster_event(&webhook),

@@ -5,11 +5,10 @@
 //! leader copies them to one other node. A node that leaves copies all its logs to two nodes.
 
 use super::{LogId, LogOrigin, LogStore};
-use crate::cluster::operations::{self, Body, Request};
-use crate::directory::{DirectoryEntry, NodeLiveness, keys, protocols_of};
+use crate::cluster::operations::{self, Request};
+use crate::directory::{DirectoryEntry, NodeLiveness, keys};
 use crate::executors::Executors;
 use crate::supervisor::SupervisorMsg;
-use bytes::Bytes;
 use ractor::ActorRef;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +17,6 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::block_in_place;
 use wallaby_core::cluster::{Incarnation, StudyId};
-use wallaby_core::compat::Feature;
 use wallaby_core::ids::NodeId;
 use wallaby_links::peers::Peers;
 
@@ -103,8 +101,6 @@ impl LogShipper {
             entry.liveness == NodeLiveness::Alive
                 && entry.id().is_some_and(|id| id != self.origin.node)
                 && entry.value(keys::STANDING) != Some("draining")
-                && protocols_of(&entry.member)
-                    .is_some_and(|range| range.newest >= Feature::LogCopies.protocol())
         });
         let leader = self.executors.directory.leader();
         candidates.sort_by_key(|entry| {
@@ -171,7 +167,7 @@ impl LogShipper {
                 let origin = log.origin.as_ref().unwrap_or(&self.origin);
                 let mut request = operations::append_log_copy(log.study.0, log.trial.0, origin)
                     .query("after", offset);
-                request.body = Body::Bytes(bytes.into());
+                request.body = bytes.into();
                 // A trial that was too short to be seen running may still print.
                 state = None;
                 shipped = Some(self.call(&target.member.address, request).await?);
@@ -204,14 +200,15 @@ impl LogShipper {
     async fn call<T: DeserializeOwned>(
         &self,
         address: &str,
-        request: Request<'_, axum::Json<T>>,
+        request: Request<axum::Json<T>>,
     ) -> Result<T, String> {
-        let body = match request.body {
-            Body::Bytes(bytes) => bytes,
-            Body::Versioned(_) => Bytes::new(),
-        };
-        let response =
-            self.peers.request(address, request.method, &request.path, body, REQUEST_TIMEOUT);
+        let response = self.peers.request(
+            address,
+            request.method,
+            &request.path,
+            request.body,
+            REQUEST_TIMEOUT,
+        );
         let response = response.await.map_err(|error| error.to_string())?;
         let rejected = |_| format!("{address}: {}", String::from_utf8_lossy(&response.body));
         serde_json::from_slice(&response.body).map_err(rejected)

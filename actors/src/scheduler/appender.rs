@@ -2,7 +2,6 @@
 //! that arrive during a write share the next commit (group commit).
 
 use super::SchedulerMsg;
-use crate::directory::Directory;
 use ractor::ActorRef;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -33,7 +32,6 @@ impl Drop for AppenderHandle {
 /// The task that appends.
 pub(super) struct Appender {
     journal: Journal,
-    directory: Directory,
     term: Term,
     scheduler: ActorRef<SchedulerMsg>,
     batches: mpsc::UnboundedReceiver<Batch>,
@@ -43,12 +41,11 @@ impl Appender {
     /// Starts the task. It ends when the handle is dropped, or after its first failure.
     pub(super) fn start(
         journal: Journal,
-        directory: Directory,
         term: Term,
         scheduler: ActorRef<SchedulerMsg>,
     ) -> AppenderHandle {
         let (batches, received) = mpsc::unbounded_channel();
-        let appender = Self { journal, directory, term, scheduler, batches: received };
+        let appender = Self { journal, term, scheduler, batches: received };
         let task = tokio::spawn(appender.run()).abort_handle();
         AppenderHandle { batches, task }
     }
@@ -61,8 +58,7 @@ impl Appender {
             }
             let last = group.iter().map(|batch| batch.ticket).max().unwrap_or_default();
             let records = group.iter().flat_map(|batch| &batch.records);
-            let format = self.directory.record_format();
-            let records = records.map(|record| encode(record, format)).collect();
+            let records = records.map(encode).collect();
             match self.journal.append_in(self.term, records).await {
                 // A scheduler that has stopped need not be notified.
                 Ok(_) => drop(self.scheduler.cast(SchedulerMsg::Durable(last))),

@@ -182,7 +182,7 @@ impl SchedulerState {
                 notification: WebhookNotification { records, why: reason },
                 reply,
             } => {
-                self.handle_event(ClusterEvent::Told { study, records, why: reason });
+                self.handle_event(ClusterEvent::Notified { study, records, why: reason });
                 self.when_durable(move || reply.send(()).unwrap_or_default());
             }
             LeaderRequest::Remove { study, reply } => {
@@ -327,7 +327,7 @@ impl SchedulerState {
         }
         self.handle_event(ClusterEvent::Study {
             study: id,
-            event: Event::RevisionWanted(submitted),
+            event: Event::RevisionRequested(submitted),
         });
         Submitted::Existing(id)
     }

@@ -59,7 +59,7 @@ pub enum ClusterStatus {
         backs: Option<NodeId>,
     },
     /// It stores the journal of a cluster that is still bootstrapping.
-    Founding(ClusterId),
+    Bootstrapping(ClusterId),
     /// It is a member of an established cluster.
     Member(ClusterId),
 }
@@ -109,8 +109,9 @@ impl Bootstrap {
         if let Some(cluster) = bootstrapping_cluster(others) {
             // A bootstrapping cluster recruits its voters among the nodes that back one of its
             // members.
-            let bootstrap_nodes =
-                others.iter().filter(|(_, status)| **status == ClusterStatus::Founding(cluster));
+            let bootstrap_nodes = others
+                .iter()
+                .filter(|(_, status)| **status == ClusterStatus::Bootstrapping(cluster));
             self.backed = bootstrap_nodes.map(|(node, _)| (*node, now)).min();
             return BootstrapAction::Wait;
         }
@@ -141,7 +142,10 @@ impl Bootstrap {
 /// Whether a node should abandon the bootstrap of `mine` and start over, because another cluster
 /// exists or is bootstrapping with a lower id. Must not be used once the node is a voter that
 /// others may rely on.
-pub fn should_abandon_bootstrap(mine: ClusterId, others: &BTreeMap<NodeId, ClusterStatus>) -> bool {
+pub(crate) fn should_abandon_bootstrap(
+    mine: ClusterId,
+    others: &BTreeMap<NodeId, ClusterStatus>,
+) -> bool {
     established_cluster(others).is_some_and(|other| other != mine)
         || bootstrapping_cluster(others).is_some_and(|other| other < mine)
 }
@@ -162,7 +166,7 @@ fn established_cluster(others: &BTreeMap<NodeId, ClusterStatus>) -> Option<Clust
 /// The bootstrapping cluster with the lowest id.
 fn bootstrapping_cluster(others: &BTreeMap<NodeId, ClusterStatus>) -> Option<ClusterId> {
     let clusters = others.values().filter_map(|status| match status {
-        ClusterStatus::Founding(cluster) => Some(*cluster),
+        ClusterStatus::Bootstrapping(cluster) => Some(*cluster),
         _ => None,
     });
     clusters.min()
@@ -222,11 +226,12 @@ mod tests {
     #[test]
     fn no_node_bootstraps_beside_another_cluster() {
         let mut one = Bootstrap::new(NodeId(1), 1);
-        let bootstrapping = peers(&[(7, ClusterStatus::Founding(ClusterId(5))), (2, backs(1))]);
+        let bootstrapping =
+            peers(&[(7, ClusterStatus::Bootstrapping(ClusterId(5))), (2, backs(1))]);
         assert_eq!(one.poll(Timestamp(0), &bootstrapping, true), BootstrapAction::Wait);
         assert_eq!(one.backs(), Some(NodeId(7)));
         let both = peers(&[
-            (7, ClusterStatus::Founding(ClusterId(5))),
+            (7, ClusterStatus::Bootstrapping(ClusterId(5))),
             (8, ClusterStatus::Member(ClusterId(9))),
             (9, ClusterStatus::Member(ClusterId(9))),
             (4, ClusterStatus::Member(ClusterId(6))),
@@ -244,15 +249,15 @@ mod tests {
         let mine = ClusterId(5);
         assert!(!should_abandon_bootstrap(
             mine,
-            &peers(&[(2, backs(1)), (3, ClusterStatus::Founding(mine))])
+            &peers(&[(2, backs(1)), (3, ClusterStatus::Bootstrapping(mine))])
         ));
         assert!(!should_abandon_bootstrap(
             mine,
-            &peers(&[(3, ClusterStatus::Founding(ClusterId(6)))])
+            &peers(&[(3, ClusterStatus::Bootstrapping(ClusterId(6)))])
         ));
         assert!(should_abandon_bootstrap(
             mine,
-            &peers(&[(3, ClusterStatus::Founding(ClusterId(4)))])
+            &peers(&[(3, ClusterStatus::Bootstrapping(ClusterId(4)))])
         ));
         assert!(should_abandon_bootstrap(
             mine,

@@ -69,7 +69,7 @@ impl Catalog {
     /// Fails if the record contradicts earlier ones. The catalog is then unchanged.
     pub fn apply(&mut self, record: &ClusterRecord) -> Result<(), CatalogError> {
         match record {
-            ClusterRecord::Founded { cluster, voters, after } => {
+            ClusterRecord::Bootstrapped { cluster, voters, after } => {
                 self.members.bootstrap(*cluster, *voters, *after);
             }
             ClusterRecord::NodeNamed { node, name, at } => {
@@ -122,16 +122,18 @@ impl Catalog {
             ClusterRecord::Prioritised { study, priority } => {
                 self.entry_mut(*study)?.priority = *priority;
             }
-            ClusterRecord::Wanted { study, wanted } => self.entry_mut(*study)?.wanted = *wanted,
+            ClusterRecord::StateRequested { study, wanted } => {
+                self.entry_mut(*study)?.wanted = *wanted
+            }
             ClusterRecord::Labelled { study, label } => {
                 self.entry_mut(*study)?.label.clone_from(label);
             }
-            ClusterRecord::Told { study, records } => self.entry_mut(*study)?.told = *records,
+            ClusterRecord::Notified { study, records } => self.entry_mut(*study)?.told = *records,
             ClusterRecord::Removed { study } => {
                 self.studies.remove(study);
                 self.next_study = self.next_study.max(StudyId(study.0 + 1));
             }
-            ClusterRecord::Noted(entry) => self.event_log.add(entry.clone()),
+            ClusterRecord::Logged(entry) => self.event_log.add(entry.clone()),
             ClusterRecord::UserSet { name, user: Some(user) } => {
                 self.users.insert(name.clone(), *user);
             }

@@ -28,11 +28,11 @@ pub enum StallCause {
         away: Vec<String>,
     },
     /// The data exists only on nodes that cannot run the study, and fits on none that can.
-    NoRoomForData {
+    NoSpaceForData {
         data: String,
         bytes: u64,
         /// The most free space, in bytes, on any node that can run the study.
-        room: u64,
+        free_bytes: u64,
     },
     /// No live node has the study's numerics class.
     NoNodeOfClass {
@@ -86,6 +86,8 @@ pub enum StallCause {
     },
     /// No live node has the labels that the study selects.
     NoLabels { selector: Selector },
+    /// An earlier release started the study under other rules, which some node would still follow.
+    OutdatedNodes,
 }
 
 impl StallCause {
@@ -94,13 +96,14 @@ impl StallCause {
         match self {
             StallCause::NoMajority { .. } => "no_majority",
             StallCause::DataLost { .. } => "data_lost",
-            StallCause::NoRoomForData { .. } => "no_room_for_data",
+            StallCause::NoSpaceForData { .. } => "no_room_for_data",
             StallCause::NoNodeOfClass { .. } => "no_node_of_class",
             StallCause::NoOpenNode { .. } => "no_open_node",
             StallCause::NoSpace { .. } => "no_space",
             StallCause::Quarantined { .. } => "quarantined",
             StallCause::NoResources => "no_resources",
             StallCause::NoLabels { .. } => "no_labels",
+            StallCause::OutdatedNodes => "outdated_nodes",
             StallCause::NoFreeSlot { .. } => "no_free_slot",
             StallCause::UnitsLost { .. } => "units_lost",
             StallCause::SlowUnit { .. } => "slow_unit",
@@ -138,7 +141,7 @@ impl StallCause {
             StallCause::DataLost { .. } => {
                 "submit the study again to restore the lost data".to_owned()
             }
-            StallCause::NoRoomForData { .. } => {
+            StallCause::NoSpaceForData { .. } => {
                 "free some space on a node, or add a node with more".to_owned()
             }
             StallCause::NoNodeOfClass { .. } => format!(
@@ -152,6 +155,11 @@ impl StallCause {
             StallCause::Quarantined { .. } => {
                 "fix the error there, then `wallaby resume` the study; or add a node".to_owned()
             }
+            StallCause::OutdatedNodes => {
+                "upgrade the nodes that `wallaby nodes` shows with an older version, or remove them with \
+                 `wallaby members remove`"
+                    .to_owned()
+            }
             StallCause::NoOpenNode { .. } => "add a node, or restart one".to_owned(),
             StallCause::NoSpace { .. } => {
                 "free some space there; the nodes retry automatically, and `wallaby resume` \
@@ -164,8 +172,8 @@ impl StallCause {
             StallCause::NoFreeSlot { study, priority, waits, .. } => match waits.first() {
                 Some((SlotWait::NextSave, _)) => "it starts after that save".to_owned(),
                 Some((SlotWait::NotAllowed, other)) => format!(
-                    "`wallaby pause {other}` frees its slots, and an operator's cluster.preempt_all lets \
-                     it be preempted; or add a node"
+                    "`wallaby pause {other}` frees its slots, and a study that an operator submits \
+                     with --preempt may preempt it; or add a node"
                 ),
                 Some((SlotWait::Unproven, other)) => format!(
                     "if its program does resume, `wallaby pause {other}` frees its slots; or add a node"
@@ -196,6 +204,9 @@ impl StallCause {
 impl fmt::Display for StallCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            StallCause::OutdatedNodes => f.write_str(
+                "an earlier release started it, and it continues once every node is upgraded",
+            ),
             StallCause::NoMajority { voters, missing } => {
                 let online = voters - missing.len();
                 let missing = join_names(missing, "and");
@@ -214,10 +225,10 @@ impl fmt::Display for StallCause {
                         .and_then(|()| write_corrupt(f)),
                 }
             }
-            StallCause::NoRoomForData { data, bytes, room } => write!(
+            StallCause::NoSpaceForData { data, bytes, free_bytes } => write!(
                 f,
                 "{data} has {bytes} bytes, and no node that can run the study has disk space for \
-                 more than {room}"
+                 more than {free_bytes}"
             ),
             StallCause::NoNodeOfClass { class, others } => {
                 let class = &class.to_string()[..8];
@@ -280,9 +291,7 @@ fn wait_text(wait: SlotWait) -> &'static str {
         SlotWait::CannotResume => {
             "is not preempted, since its program cannot resume (see model.resumes) or has not yet reported with a save"
         }
-        SlotWait::NotAllowed => {
-            "is not preempted, since it has neither the edition nor run.preemptible"
-        }
+        SlotWait::NotAllowed => "is not preempted, since its run.preemptible is false",
     }
 }
 

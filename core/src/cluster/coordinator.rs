@@ -42,7 +42,6 @@ use super::label::LabelChange;
 use super::placement::{self, Placement};
 use super::record::{ClusterRecord, StudyId};
 use super::share::UsageTracker;
-use crate::encoding::Format;
 use crate::engine::{Event, UnitAttempt};
 use crate::ids::{Digest, NodeId, SlotId, Term, Timestamp};
 use crate::invariants::Violation;
@@ -81,8 +80,8 @@ pub struct Coordinator {
     term_started_at: Timestamp,
     now: Timestamp,
     batches: Batches,
-    /// The newest format that all nodes read.
-    record_format: Format,
+    /// Some node runs the previous release, as is assumed until the nodes are known.
+    has_outdated_nodes: bool,
     event_recorder: EventRecorder,
     commands: VecDeque<ClusterCommand>,
     violation: Option<Violation>,
@@ -138,7 +137,7 @@ impl Coordinator {
             hosts: Hosts::default(),
             drains: Drains::default(),
             repairs: Repairs::new(catalog.studies().next().is_some(), now),
-            record_format: Format::NEWEST,
+            has_outdated_nodes: true,
             full_disks: FullDisks::default(),
             classes: Classes::new(numerics),
             copies: Replication::default(),
@@ -181,7 +180,9 @@ impl Coordinator {
             ClusterEvent::NodeSuspected(node) => self.node_suspected(node, true),
             ClusterEvent::NodeTrusted(node) => self.node_suspected(node, false),
             ClusterEvent::NodeDraining(node) => self.node_draining(node),
-            ClusterEvent::NodeLeft { node, boot } => self.node_left(node, boot),
+            ClusterEvent::NodeLeft { node, incarnation_number } => {
+                self.node_left(node, incarnation_number)
+            }
             ClusterEvent::SlotLost(slot) => self.broadcast(&Event::SlotLost(slot)),
             ClusterEvent::Arrived { node, blob, stamp } => {
                 if !self.blob_arrived(node, blob, stamp) {
@@ -201,7 +202,7 @@ impl Coordinator {
             }
             ClusterEvent::Prioritised { study, priority } => self.set_priority(study, priority),
             ClusterEvent::Labelled { study, change } => self.change_label(study, change),
-            ClusterEvent::Told { study, records, why } => {
+            ClusterEvent::Notified { study, records, why } => {
                 self.record_notification(study, records, why)
             }
             ClusterEvent::UserSet { name, user } => {
@@ -253,12 +254,17 @@ impl Coordinator {
         engines.chain(deadlines.into_iter().flatten()).min()
     }
 
-    /// Sets the newest format that all nodes read. Records that need a newer one are avoided.
-    pub fn set_record_format(&mut self, format: Format) {
-        self.record_format = format;
+    /// Sets whether some node runs the previous release. Converted studies wait until none does.
+    pub fn set_outdated_nodes(&mut self, now: Timestamp, has_outdated_nodes: bool) {
+        if std::mem::replace(&mut self.has_outdated_nodes, has_outdated_nodes) == has_outdated_nodes
+        {
+            return;
+        }
         for id in self.studies.live_ids() {
-            if let Some(engine) = self.studies.engine_mut(id) {
-                engine.set_record_format(format);
+            let Some(engine) = self.studies.engine_mut(id) else { continue };
+            engine.set_outdated_nodes(has_outdated_nodes);
+            if engine.study().awaits_upgrade() {
+                self.handle(now, ClusterEvent::Study { study: id, event: Event::Ticked });
             }
         }
     }

@@ -7,12 +7,8 @@ mod event_kind;
 pub use event_kind::{EventKind, LeaveReason, MemberChange};
 
 use crate::ids::{NodeId, Timestamp};
-use minicbor::encode::{self, Write};
-use minicbor::{Decode, Decoder, Encode, Encoder, decode};
-use serde::{Deserialize, Serialize};
+use minicbor::{Decode, Encode};
 use std::collections::{BTreeMap, VecDeque};
-
-pub use crate::deprecated::cluster_event_log::*;
 
 /// How many entries are kept.
 pub const ENTRIES_MAX: usize = 10_000;
@@ -21,7 +17,7 @@ pub const ENTRIES_MAX: usize = 10_000;
 const AUTHOR_CHARS_MAX: usize = 100;
 
 /// The user who made a request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Author {
     /// `user@host`, as reported by the client.
     #[n(0)]
@@ -43,73 +39,22 @@ impl Author {
 }
 
 /// An entry of the event log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode)]
 pub struct EventLogEntry {
     /// Entries are numbered from 0, without gaps.
+    #[n(0)]
     pub number: u64,
     /// When it happened, on the leader's clock.
+    #[n(1)]
     pub at: Timestamp,
+    #[n(2)]
     pub what: EventKind,
     /// The user who requested it, if any.
+    #[n(3)]
     pub by: Option<Author>,
     /// The number of preceding events of this kind that were suppressed.
-    pub repeats: u32,
-}
-
-/// An [`EventLogEntry`] as it is stored. A reader skips an unknown field, but fails on an unknown variant, so a
-/// newer [`EventKind`] goes into a field of its own.
-#[derive(Encode, Decode)]
-struct StoredEntry {
-    #[n(0)]
-    number: u64,
-    #[n(1)]
-    at: Timestamp,
-    #[n(2)]
-    what: EventKind,
-    #[n(3)]
-    by: Option<Author>,
     #[n(4)]
-    repeats: u32,
-    #[n(5)]
-    newer: Option<EventKind>,
-    /// A kind that was added in 0.4.
-    #[n(6)]
-    newest: Option<EventKind>,
-    /// A kind that was added in 0.6.
-    #[n(7)]
-    latest: Option<EventKind>,
-}
-
-impl<C> Encode<C> for EventLogEntry {
-    fn encode<W: Write>(
-        &self,
-        encoder: &mut Encoder<W>,
-        context: &mut C,
-    ) -> Result<(), encode::Error<W::Error>> {
-        let Self { number, at, what, by, repeats } = self.clone();
-        let (what, newer, newest, latest) = match (what.legacy_fallback(), &what) {
-            (
-                Some(older),
-                EventKind::MirrorChanged { .. }
-                | EventKind::MirrorRestored { .. }
-                | EventKind::StudyCleaned { .. }
-                | EventKind::TrialPreempted { .. },
-            ) => (older, None, None, Some(what)),
-            (Some(older), EventKind::CopyCorrupt { .. }) => (older, None, Some(what), None),
-            (Some(older), _) => (older, Some(what), None, None),
-            (None, _) => (what, None, None, None),
-        };
-        StoredEntry { number, at, what, by, repeats, newer, newest, latest }
-            .encode(encoder, context)
-    }
-}
-
-impl<'b, C> Decode<'b, C> for EventLogEntry {
-    fn decode(decoder: &mut Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
-        let StoredEntry { number, at, what, by, repeats, newer, newest, latest } =
-            StoredEntry::decode(decoder, context)?;
-        Ok(Self { number, at, what: latest.or(newest).or(newer).unwrap_or(what), by, repeats })
-    }
+    pub repeats: u32,
 }
 
 /// The most recent entries of the event log.
@@ -123,8 +68,8 @@ impl EventLog {
     /// Appends an entry, and evicts the oldest if the log is full.
     pub(super) fn add(&mut self, entry: EventLogEntry) {
         match &entry.what {
-            EventKind::NodeJoined { node, boot, name } => {
-                self.present.insert(*node, (*boot, name.clone()));
+            EventKind::NodeJoined { node, incarnation_number, name } => {
+                self.present.insert(*node, (*incarnation_number, name.clone()));
             }
             EventKind::NodeLeft { node, .. } => drop(self.present.remove(node)),
             _ => {}

@@ -93,7 +93,7 @@ pub fn is_candidate(
     initial_members: &BTreeSet<NodeId>,
 ) -> bool {
     match status {
-        ClusterStatus::Member(other) | ClusterStatus::Founding(other) => other == cluster,
+        ClusterStatus::Member(other) | ClusterStatus::Bootstrapping(other) => other == cluster,
         ClusterStatus::None { backs } => {
             backs.is_some_and(|backed| initial_members.contains(&backed))
         }
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     const MINE: ClusterId = ClusterId(5);
-    const FELLOW: (u64, ClusterStatus) = (2, ClusterStatus::Founding(MINE));
+    const FELLOW: (u64, ClusterStatus) = (2, ClusterStatus::Bootstrapping(MINE));
     const ESTABLISHED: (u64, ClusterStatus) = (9, ClusterStatus::Member(ClusterId(8)));
 
     fn node_one() -> Forming {
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn voter_yields_to_a_rival_after_a_timeout_and_only_without_records() {
-        for rival in [ESTABLISHED, (9, ClusterStatus::Founding(ClusterId(4)))] {
+        for rival in [ESTABLISHED, (9, ClusterStatus::Bootstrapping(ClusterId(4)))] {
             let mut node = node_one();
             let mut at = |millis| poll(&mut node, millis, &[1, 2, 3], &[FELLOW, rival]);
             assert_eq!(
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn voter_stays_without_a_rival_or_if_its_cluster_exists() {
-        let higher_id = (9, ClusterStatus::Founding(ClusterId(6)));
+        let higher_id = (9, ClusterStatus::Bootstrapping(ClusterId(6)));
         let larger = [(2, ClusterStatus::Member(MINE)), ESTABLISHED, (10, ESTABLISHED.1)];
         for others in [&[][..], &[higher_id], &larger] {
             let mut node = node_one();

@@ -9,7 +9,6 @@ use super::event_log::{EventKind, LeaveReason};
 use super::message::{Incarnation, LeaderMessage, Message, NodeMessage, NodeReport, checksum_of};
 use super::reachability::{LivenessChange, NodeLiveness, Reachability};
 use super::record::{ClusterRecord, StudyId};
-use crate::encoding::Format;
 use crate::engine::MirroredBlobs;
 use crate::ids::{Digest, NodeId, Term, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
@@ -109,9 +108,10 @@ impl Leader {
         corrupt
     }
 
-    /// See [`Coordinator::set_record_format`].
-    pub fn set_record_format(&mut self, format: Format) {
-        self.coordinator.set_record_format(format);
+    /// See [`Coordinator::set_outdated_nodes`].
+    pub fn set_outdated_nodes(&mut self, now: Timestamp, has_outdated_nodes: bool) {
+        self.coordinator.set_outdated_nodes(now, has_outdated_nodes);
+        self.drain_coordinator();
     }
 
     /// The next command, in order.
@@ -149,8 +149,9 @@ impl Leader {
     pub fn tick(&mut self, now: Timestamp) {
         if let Some(number) = self.reachability.next_heartbeat(now) {
             let incarnations = self.reachability.incarnations().cloned();
-            let beat =
-                |incarnation| LeaderCommand::Send(incarnation, Message::Beat(self.term, number));
+            let beat = |incarnation| {
+                LeaderCommand::Send(incarnation, Message::Heartbeat(self.term, number))
+            };
             self.commands.extend(incarnations.map(beat));
         }
         self.handle(now, ClusterEvent::Ticked);
@@ -184,7 +185,7 @@ impl Leader {
             Some(LivenessChange::Suspected) => self.handle(now, ClusterEvent::NodeSuspected(node)),
             Some(LivenessChange::Trusted) => self.handle(now, ClusterEvent::NodeTrusted(node)),
             Some(LivenessChange::Unknown) => {
-                let message = Message::Order(self.term, LeaderMessage::Report);
+                let message = Message::FromLeader(self.term, LeaderMessage::Report);
                 self.commands.push_back(LeaderCommand::Send(incarnation.clone(), message));
             }
         }
@@ -228,11 +229,19 @@ impl Leader {
         self.partial_reports.remove(incarnation);
         self.purposes.retain(|(holder, _), _| *holder != node);
         self.log_departure(now, node, incarnation, reason);
-        self.handle(now, ClusterEvent::NodeLeft { node, boot: incarnation.boot });
+        self.handle(
+            now,
+            ClusterEvent::NodeLeft { node, incarnation_number: incarnation.incarnation_number },
+        );
     }
 
     fn log_departure(&mut self, now: Timestamp, node: NodeId, of: &Incarnation, why: LeaveReason) {
-        let gone = EventKind::NodeLeft { node, boot: of.boot, name: of.name.to_string(), why };
+        let gone = EventKind::NodeLeft {
+            node,
+            incarnation_number: of.incarnation_number,
+            name: of.name.to_string(),
+            why,
+        };
         self.handle(now, ClusterEvent::Happened(gone, None));
     }
 
@@ -279,7 +288,7 @@ impl Leader {
         report: NodeReport,
         more: bool,
     ) {
-        if *from.name != *report.name || from.boot != report.boot {
+        if *from.name != *report.name || from.incarnation_number != report.incarnation_number {
             return;
         }
         if more {
@@ -303,8 +312,8 @@ impl Leader {
     fn handle_node_message(&mut self, now: Timestamp, node: NodeId, message: NodeMessage) {
         match message {
             NodeMessage::Report { .. } | NodeMessage::Holds { .. } => {}
-            NodeMessage::Beat(number) => self.reachability.acknowledge(node, number),
-            NodeMessage::Told(study, event, stamp) => {
+            NodeMessage::Heartbeat(number) => self.reachability.acknowledge(node, number),
+            NodeMessage::Event(study, event, stamp) => {
                 if !event.may_be_sent_by(node) {
                     return;
                 }
@@ -406,7 +415,7 @@ impl Leader {
 
     fn send(&mut self, node: NodeId, command: LeaderMessage) {
         let Some(incarnation) = self.reachability.incarnation(node) else { return };
-        let message = Message::Order(self.term, command);
+        let message = Message::FromLeader(self.term, command);
         self.commands.push_back(LeaderCommand::Send(incarnation.clone(), message));
     }
 }
@@ -423,11 +432,11 @@ mod tests {
         let second = Incarnation::new("a", 2);
         let report = NodeReport {
             node: NodeId(1),
-            boot: 1,
+            incarnation_number: 1,
             name: "a".to_owned(),
             slots: 1,
             numerics: Digest([0; 32]),
-            room: 0,
+            free_bytes: 0,
             held: Vec::new(),
             draining: false,
             told: Vec::new(),
@@ -452,11 +461,11 @@ mod tests {
             let mut leader = Leader::new(&Catalog::default(), Term(1), Digest([0; 32]), 2, now);
             let report = Box::new(NodeReport {
                 node: NodeId(1),
-                boot: 1,
+                incarnation_number: 1,
                 name: "node1".to_owned(),
                 slots: 1,
                 numerics: Digest([0; 32]),
-                room: 1 << 30,
+                free_bytes: 1 << 30,
                 held: vec![held[0]],
                 draining: false,
                 told: Vec::new(),

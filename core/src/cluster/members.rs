@@ -4,7 +4,6 @@
 use super::bootstrap::ClusterId;
 use crate::ids::{NodeId, Timestamp};
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -18,7 +17,7 @@ pub fn is_valid_voter_count(count: u32) -> bool {
 }
 
 /// An operator's membership command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum MembershipCommand {
     /// Sets the target number of voters.
     #[n(0)]
@@ -114,7 +113,7 @@ impl Members {
     }
 
     /// Whether a node is preferred as a voter.
-    pub fn is_promoted(&self, node: NodeId) -> bool {
+    pub(crate) fn is_promoted(&self, node: NodeId) -> bool {
         self.promoted.contains(&node)
     }
 

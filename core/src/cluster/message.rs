@@ -2,12 +2,11 @@
 //! Malformed bytes cause an error, never a panic.
 
 use super::record::StudyId;
-use crate::encoding::{self, Format};
+use crate::encoding;
 use crate::engine::{Event, Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, SlotId, Stamp, Term};
 use crate::resources::{Capacity, Labels};
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,44 +16,44 @@ pub struct Incarnation {
     /// The node's name.
     pub name: Arc<str>,
     /// The incarnation number, which increases with every start of the process.
-    pub boot: u64,
+    pub incarnation_number: u64,
 }
 
 impl Incarnation {
-    /// Incarnation number `boot` of the node `name`.
-    pub fn new(name: &str, boot: u64) -> Self {
-        Self { name: name.into(), boot }
+    /// Incarnation number `incarnation_number` of the node `name`.
+    pub fn new(name: &str, incarnation_number: u64) -> Self {
+        Self { name: name.into(), incarnation_number }
     }
 
     /// Parses the [`fmt::Display`] form, `NAME#BOOT`.
     pub fn parse(text: &str) -> Option<Self> {
-        let (name, boot) = text.rsplit_once('#')?;
-        Some(Self::new(name, boot.parse().ok()?))
+        let (name, incarnation_number) = text.rsplit_once('#')?;
+        Some(Self::new(name, incarnation_number.parse().ok()?))
     }
 }
 
 impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}#{}", self.name, self.boot)
+        write!(f, "{}#{}", self.name, self.incarnation_number)
     }
 }
 
 /// A message between the leader and a node.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum Message {
     /// A command from the leader of a term to a node.
     #[n(0)]
-    Order(#[n(0)] Term, #[n(1)] LeaderMessage),
+    FromLeader(#[n(0)] Term, #[n(1)] LeaderMessage),
     /// A heartbeat from the leader of a term. The node echoes its sequence number.
     #[n(1)]
-    Beat(#[n(0)] Term, #[n(1)] u64),
+    Heartbeat(#[n(0)] Term, #[n(1)] u64),
     /// From a node to the leader of a term.
     #[n(2)]
-    News(#[n(0)] Term, #[n(1)] NodeMessage),
+    FromNode(#[n(0)] Term, #[n(1)] NodeMessage),
 }
 
 /// A command from the leader to a node.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum LeaderMessage {
     /// Send a [`NodeReport`] of the node's resources, blobs and running units.
     #[n(0)]
@@ -94,7 +93,6 @@ pub enum LeaderMessage {
         /// Download it from here; `sources` is then empty. A node that does not know this field
         /// responds with [`NodeMessage::Missed`], and the leader tries another node.
         #[n(4)]
-        #[serde(skip)]
         origin: Option<Origin>,
     },
     /// Remove a blob, unless it has a newer stamp than this.
@@ -126,12 +124,12 @@ impl Origin {
     /// The cluster's mirror, which no pattern matches.
     pub const MIRROR: Self = Self { pattern: String::new(), name: String::new() };
 
-    /// The error of a download from the mirror that no retry can mend.
+    /// The error of a download from the mirror that no retry can fix.
     pub const CORRUPT_IN_MIRROR: &str = "it is missing or corrupt in the mirror";
 }
 
 /// A message from a node to the leader.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum NodeMessage {
     /// The response to [`LeaderMessage::Report`].
     #[n(0)]
@@ -152,15 +150,14 @@ pub enum NodeMessage {
         #[n(1)]
         more: bool,
         /// In the last chunk: the checksum of all chunks, since one may have been lost with its
-        /// session. `None` before protocol 5.
+        /// session.
         #[n(2)]
-        #[serde(skip)]
         checksum: Option<Digest>,
     },
     /// An event for a study. A result carries the stamp of its checkpoint, if the node still holds
     /// it.
     #[n(2)]
-    Told(#[n(0)] StudyId, #[n(1)] Event, #[n(2)] Option<Stamp>),
+    Event(#[n(0)] StudyId, #[n(1)] Event, #[n(2)] Option<Stamp>),
     /// A blob has arrived.
     #[n(3)]
     Arrived {
@@ -188,22 +185,22 @@ pub enum NodeMessage {
     /// The node requests to be drained.
     #[n(6)]
     WantsToDrain,
-    /// Acknowledges the [`Message::Beat`] with this sequence number.
+    /// Acknowledges the [`Message::Heartbeat`] with this sequence number.
     #[n(7)]
-    Beat(#[n(0)] u64),
+    Heartbeat(#[n(0)] u64),
     /// The node's copy of a blob was corrupt or missing, and no longer counts.
     #[n(8)]
     Corrupt(#[n(0)] Digest),
 }
 
 /// A node's full state, as reported to the leader.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct NodeReport {
     #[n(0)]
     pub node: NodeId,
     /// The incarnation number, which increases with every start of the process.
     #[n(1)]
-    pub boot: u64,
+    pub incarnation_number: u64,
     #[n(2)]
     pub name: String,
     /// Number of slots.
@@ -214,7 +211,7 @@ pub struct NodeReport {
     pub numerics: Digest,
     /// Free disk space in bytes.
     #[n(5)]
-    pub room: u64,
+    pub free_bytes: u64,
     /// All its blobs with their stamps, including the checkpoints of the results in `told`.
     #[n(6)]
     pub held: Vec<(Digest, Stamp)>,
@@ -225,19 +222,15 @@ pub struct NodeReport {
     pub told: Vec<(StudyId, Event)>,
     /// What it offers to users' programs; `None` if it runs none.
     #[n(9)]
-    #[serde(skip)]
     pub capacity: Option<Capacity>,
     /// The kind of its device, as in `run.device`.
     #[n(10)]
-    #[serde(skip)]
     pub device: Option<String>,
-    /// For how many milliseconds each running unit has run. `None` before protocol 4.
+    /// For how many milliseconds each running unit has run.
     #[n(11)]
-    #[serde(skip)]
     pub elapsed: Option<Vec<(StudyId, UnitAttempt, u64)>>,
-    /// `None` if it has none, as before protocol 14.
+    /// `None` if it has none.
     #[n(12)]
-    #[serde(skip)]
     pub labels: Option<Labels>,
 }
 
@@ -253,7 +246,7 @@ pub(super) fn checksum_of(held: &[(Digest, Stamp)]) -> Digest {
 impl Message {
     /// The bytes to send.
     pub fn encode(&self) -> Vec<u8> {
-        encoding::encode(self, Format::NEWEST)
+        encoding::encode(self)
     }
 
     /// Decodes what [`Message::encode`] wrote.
@@ -278,7 +271,7 @@ mod tests {
             data: false,
             origin: Some(Origin { pattern: "s3://sets/*".to_owned(), name: "x".to_owned() }),
         };
-        let message = Message::Order(Term(3), copy);
+        let message = Message::FromLeader(Term(3), copy);
         let bytes = message.encode();
         assert_eq!(Message::decode(&bytes), Ok(message));
         for length in 0..bytes.len() {

@@ -21,20 +21,18 @@ use corrupt_copies::CorruptCopies;
 use slot::{QueuedUnit, Slot, UnitStatus};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub use crate::deprecated::cluster_node::*;
-
 /// The properties of a node that are fixed for the lifetime of its process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeProperties {
     pub node: NodeId,
     /// Its name and incarnation number.
-    pub life: Incarnation,
+    pub incarnation: Incarnation,
     /// Number of slots.
     pub slots: u32,
     /// Its numerics class.
     pub numerics: Digest,
     /// The maximum number of blobs listed in one message.
-    pub blobs_a_letter: usize,
+    pub blobs_per_message: usize,
     /// What it offers to users' programs; `None` if it runs none.
     pub capacity: Option<Capacity>,
     /// The kind of its device, as in `run.device`; `None` in a local run, which has no choice.
@@ -78,7 +76,7 @@ pub enum NodeEvent {
     /// A drain was requested locally.
     DrainRequested,
     /// The heartbeat tick, sent every second, with the batches completed by each slot's unit.
-    Beat(BTreeMap<SlotId, u64>),
+    Heartbeat(BTreeMap<SlotId, u64>),
     /// The newest points of the curve of a slot's running unit.
     Reported(SlotId, CurvePart),
 }
@@ -205,11 +203,11 @@ impl Node {
                 self.draining = true;
                 self.send(NodeMessage::WantsToDrain);
             }
-            NodeEvent::Beat(batches) => self.heartbeat(now, &batches),
+            NodeEvent::Heartbeat(batches) => self.heartbeat(now, &batches),
             NodeEvent::Reported(id, part) => {
                 if let Some((study, attempt, _)) = self.slot(id).and_then(|slot| slot.elapsed(now))
                 {
-                    self.send(NodeMessage::Told(study, Event::UnitReported(attempt, part), None));
+                    self.send(NodeMessage::Event(study, Event::UnitReported(attempt, part), None));
                 }
             }
         }
@@ -352,7 +350,7 @@ impl Node {
         if matches!(event, Event::UnitFailed(..)) {
             self.vacate(id);
         }
-        self.send(NodeMessage::Told(study, event, stamp));
+        self.send(NodeMessage::Event(study, event, stamp));
         self.run_next(now, id);
     }
 
@@ -368,7 +366,7 @@ impl Node {
             }
         }
         for UnitStatus { study, event, stamp } in self.slot_statuses() {
-            self.send(NodeMessage::Told(study, event, stamp));
+            self.send(NodeMessage::Event(study, event, stamp));
         }
         for blob in self.corrupt.due_notices() {
             self.send(NodeMessage::Corrupt(blob));
@@ -405,15 +403,15 @@ impl Node {
             .chain(statuses.into_iter().map(|status| (status.study, status.event)))
             .collect();
         let held: Vec<(Digest, Stamp)> = held.into_iter().collect();
-        let mut parts = held.chunks(self.info.blobs_a_letter.max(1));
+        let mut parts = held.chunks(self.info.blobs_per_message.max(1));
         let elapsed: Vec<_> = self.slots.iter().filter_map(|slot| slot.elapsed(now)).collect();
         let report = NodeReport {
             node: self.info.node,
-            boot: self.info.life.boot,
-            name: self.info.life.name.to_string(),
+            incarnation_number: self.info.incarnation.incarnation_number,
+            name: self.info.incarnation.name.to_string(),
             slots: self.info.slots,
             numerics: self.info.numerics,
-            room: free_bytes,
+            free_bytes,
             held: parts.next().unwrap_or_default().to_vec(),
             draining: self.draining,
             told: events,
@@ -435,7 +433,7 @@ impl Node {
     /// report.
     fn send(&mut self, body: NodeMessage) {
         if let Some((leader, term)) = &self.leader {
-            let message = Message::News(*term, body);
+            let message = Message::FromNode(*term, body);
             self.commands.push_back(NodeCommand::Send(leader.clone(), message));
         }
     }

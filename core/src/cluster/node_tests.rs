@@ -18,10 +18,10 @@ impl Script {
     fn new() -> Self {
         let info = NodeProperties {
             node: NodeId(1),
-            life: Incarnation::new("a", 9),
+            incarnation: Incarnation::new("a", 9),
             slots: 2,
             numerics: Digest([7; 32]),
-            blobs_a_letter: 2,
+            blobs_per_message: 2,
             labels: Default::default(),
             capacity: None,
             device: None,
@@ -58,15 +58,15 @@ impl Script {
     fn heartbeat(&mut self, seconds: u64, batches: u64) -> Vec<NodeCommand> {
         self.millis += seconds * SECOND;
         let slot = SlotId { node: NodeId(1), index: 0 };
-        self.handle(NodeEvent::Beat([(slot, batches)].into()))
+        self.handle(NodeEvent::Heartbeat([(slot, batches)].into()))
     }
 
     fn message(&self, message: NodeMessage) -> NodeCommand {
-        NodeCommand::Send(self.leader.clone(), Message::News(Term(5), message))
+        NodeCommand::Send(self.leader.clone(), Message::FromNode(Term(5), message))
     }
 
     fn study_message(&self, event: Event, stamp: Option<Stamp>) -> NodeCommand {
-        self.message(NodeMessage::Told(STUDY, event, stamp))
+        self.message(NodeMessage::Event(STUDY, event, stamp))
     }
 }
 
@@ -184,11 +184,11 @@ fn report_is_chunked_and_includes_every_result() {
     let commands = script.handle(NodeEvent::Listed(Term(5), blobs, 77));
     let report = NodeReport {
         node: NodeId(1),
-        boot: 9,
+        incarnation_number: 9,
         name: "a".to_owned(),
         slots: 2,
         numerics: Digest([7; 32]),
-        room: 77,
+        free_bytes: 77,
         held: vec![(Digest([1; 32]), Stamp(8)), (Digest([8; 32]), Stamp(2))],
         draining: false,
         told: vec![(STUDY, finished(unit(1)))],

@@ -6,8 +6,6 @@
 use crate::ids::{NodeId, Timestamp};
 use std::collections::{BTreeMap, VecDeque};
 
-pub use crate::deprecated::cluster_pace::*;
-
 /// The shortest lease, which applies when the network and the disks add no delay.
 pub const LEASE_MILLIS_MIN: u64 = 600;
 const LEASE_MILLIS_MAX: u64 = 10_000;

@@ -83,9 +83,12 @@ impl<L> Default for Reachability<L> {
 
 impl Reachability<Incarnation> {
     /// Another reported incarnation with the same name, and its node id.
-    pub fn other_incarnation(&self, incarnation: &Incarnation) -> Option<(Incarnation, NodeId)> {
+    pub(crate) fn other_incarnation(
+        &self,
+        incarnation: &Incarnation,
+    ) -> Option<(Incarnation, NodeId)> {
         let with_number =
-            |incarnation_number| Incarnation { boot: incarnation_number, ..incarnation.clone() };
+            |incarnation_number| Incarnation { incarnation_number, ..incarnation.clone() };
         let mut all = self.nodes.range(with_number(0)..=with_number(u64::MAX));
         all.find(|(other, _)| *other != incarnation).map(|(other, node)| (other.clone(), *node))
     }
@@ -125,12 +128,12 @@ impl<L: Clone + Ord> Reachability<L> {
     }
 
     /// All reported incarnations.
-    pub fn incarnations(&self) -> impl Iterator<Item = &L> {
+    pub(crate) fn incarnations(&self) -> impl Iterator<Item = &L> {
         self.tracked.values().map(|known| &known.incarnation)
     }
 
     /// The sequence number of the heartbeat to send to all nodes, if one is due.
-    pub fn next_heartbeat(&mut self, now: Timestamp) -> Option<u64> {
+    pub(crate) fn next_heartbeat(&mut self, now: Timestamp) -> Option<u64> {
         let last = self.heartbeats.back().copied();
         if last.is_some_and(|(_, at)| now.millis_since(at) < HEARTBEAT_MILLIS) {
             return None;

@@ -6,7 +6,7 @@ use super::label::Label;
 use super::members::MembershipCommand;
 use super::placement::Placement;
 use super::user::User;
-use crate::encoding::{self, Format};
+use crate::encoding;
 use crate::engine::Event;
 use crate::ids::{NodeId, Timestamp};
 use crate::record::{DecodeError, JournalEntry};
@@ -48,11 +48,11 @@ impl fmt::Display for StudyId {
 }
 
 /// A record of the cluster's journal.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum ClusterRecord {
     /// Bootstrap is complete: all initial voters have persisted their membership.
     #[n(0)]
-    Founded {
+    Bootstrapped {
         #[n(0)]
         cluster: ClusterId,
         /// The target number of voters.
@@ -104,7 +104,7 @@ pub enum ClusterRecord {
     /// A user requested that a study run, pause or be cancelled. Reaching that state waits for the
     /// running units, so the request itself is recorded.
     #[n(6)]
-    Wanted {
+    StateRequested {
         #[n(0)]
         study: StudyId,
         #[n(1)]
@@ -118,7 +118,7 @@ pub enum ClusterRecord {
     },
     /// An entry of the event log.
     #[n(8)]
-    Noted(#[n(0)] EventLogEntry),
+    Logged(#[n(0)] EventLogEntry),
     /// A dashboard user was added, changed or removed.
     #[n(9)]
     UserSet {
@@ -139,7 +139,7 @@ pub enum ClusterRecord {
     },
     /// A study's webhook was notified.
     #[n(11)]
-    Told {
+    Notified {
         #[n(0)]
         study: StudyId,
         /// The study's record count at the notification.
@@ -149,7 +149,7 @@ pub enum ClusterRecord {
 }
 
 /// The state of a study that users have requested.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub enum DesiredState {
     /// Keep running.
     #[default]
@@ -187,7 +187,7 @@ impl DesiredState {
 impl ClusterRecord {
     /// The bytes to store: see [`crate::encoding`].
     pub fn encode(&self) -> Vec<u8> {
-        encoding::encode(self, Format::NEWEST)
+        encoding::encode(self)
     }
 
     /// Decodes what [`ClusterRecord::encode`] wrote.
@@ -211,7 +211,7 @@ mod tests {
     fn records_round_trip_and_corrupt_bytes_are_rejected() {
         let entry = journal(creation(1, 1, 2), vec![]).remove(0);
         let records = [
-            ClusterRecord::Founded { cluster: ClusterId(7), voters: 3, after: None },
+            ClusterRecord::Bootstrapped { cluster: ClusterId(7), voters: 3, after: None },
             ClusterRecord::NodeNamed {
                 node: NodeId(3),
                 name: "node3".to_owned(),
@@ -224,14 +224,14 @@ mod tests {
             },
             ClusterRecord::Placed { study: StudyId(1), placement: vec![vec![NodeId(1)]] },
             ClusterRecord::Prioritised { study: StudyId(1), priority: 10 },
-            ClusterRecord::Wanted { study: StudyId(1), wanted: DesiredState::Paused },
+            ClusterRecord::StateRequested { study: StudyId(1), wanted: DesiredState::Paused },
             ClusterRecord::Labelled {
                 study: StudyId(1),
                 label: Label { tags: vec!["first".to_owned()], ..Label::default() },
             },
-            ClusterRecord::Told { study: StudyId(1), records: 900 },
+            ClusterRecord::Notified { study: StudyId(1), records: 900 },
             ClusterRecord::Removed { study: StudyId(1) },
-            ClusterRecord::Noted(EventLogEntry {
+            ClusterRecord::Logged(EventLogEntry {
                 number: 7,
                 at: Timestamp(5),
                 what: EventKind::StudyCancelled { study: "digits".to_owned() },
@@ -241,7 +241,7 @@ mod tests {
             ClusterRecord::UserSet {
                 name: "ann".to_owned(),
                 user: Some(User {
-                    rights: UserRole::Viewer,
+                    role: UserRole::Viewer,
                     token: Digest::of(b"token"),
                     until: crate::ids::Timestamp(1),
                 }),
@@ -253,7 +253,7 @@ mod tests {
             assert!(ClusterRecord::decode(&bytes[..bytes.len() - 1]).is_err());
             assert!(ClusterRecord::decode(&[bytes.as_slice(), &[0]].concat()).is_err());
         }
-        let found = crate::record::FORMAT + 1;
+        let found = encoding::FORMAT + 1;
         assert_eq!(ClusterRecord::decode(&[found as u8, 0, 1]), Err(DecodeError::Newer { found }));
         assert!(ClusterRecord::decode(&[1]).is_err());
     }

@@ -41,12 +41,12 @@ pub fn identity_action(had_journal: Option<bool>, has_journal: bool) -> Identity
 pub struct NodeProcess {
     pub node: NodeId,
     /// Its incarnation number.
-    pub boot: u64,
+    pub incarnation_number: u64,
 }
 
 /// Whether a starting process has a copy of the folder of one that is running.
 pub fn is_copy(starting: NodeProcess, running: NodeProcess) -> bool {
-    starting.node == running.node && starting.boot != running.boot
+    starting.node == running.node && starting.incarnation_number != running.incarnation_number
 }
 
 /// How many entries a journal must have, given what each peer remembers of it.
@@ -134,10 +134,10 @@ pub fn predecessor(earlier: Option<ClusterId>, is_survivor: bool) -> Option<Clus
     earlier.filter(|_| is_survivor)
 }
 
-/// Whether a journal that ends with this record was recovered and has not been used since. It must
-/// not be recovered again: nodes of older releases cannot follow a chain of two successors.
+/// Whether a journal that ends with this record was recovered and has not been used since. It is
+/// not recovered again.
 pub fn is_freshly_recovered(newest: &ClusterRecord) -> bool {
-    matches!(newest, ClusterRecord::Founded { after: Some(_), .. })
+    matches!(newest, ClusterRecord::Bootstrapped { after: Some(_), .. })
 }
 
 #[cfg(test)]
@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn copy_is_another_process_with_the_same_id() {
-        let process = |node, boot| NodeProcess { node: NodeId(node), boot };
+        let process =
+            |node, incarnation_number| NodeProcess { node: NodeId(node), incarnation_number };
         assert!(is_copy(process(1, 7), process(1, 6)));
         assert!(!is_copy(process(1, 7), process(1, 7)), "it has reached itself");
         assert!(!is_copy(process(1, 7), process(2, 6)));
@@ -236,7 +237,7 @@ mod tests {
 
     #[test]
     fn only_a_successor_that_has_recorded_nothing_is_freshly_recovered() {
-        let founded = |after| ClusterRecord::Founded { cluster: NEW, voters: 3, after };
+        let founded = |after| ClusterRecord::Bootstrapped { cluster: NEW, voters: 3, after };
         assert!(is_freshly_recovered(&founded(Some(OLD))));
         assert!(!is_freshly_recovered(&founded(None)));
     }

@@ -280,11 +280,11 @@ impl World {
         let running = known.running.values();
         ClusterEvent::NodeReported(NodeReport {
             node,
-            boot: 1,
+            incarnation_number: 1,
             name: format!("node{}", node.0),
             slots: self.slots,
             numerics: CLASS,
-            room: 1 << 50,
+            free_bytes: 1 << 50,
             held: known.blobs.iter().map(|(blob, stamp)| (*blob, *stamp)).collect(),
             draining: false,
             told: running.map(|(study, attempt)| (*study, Event::UnitRunning(*attempt))).collect(),

@@ -60,7 +60,7 @@ impl Superseded {
     pub fn observe(&mut self, Seq(number): Seq, record: &ClusterRecord) {
         match record {
             // These are few, and all of them stay relevant.
-            ClusterRecord::Founded { .. }
+            ClusterRecord::Bootstrapped { .. }
             | ClusterRecord::MembersOrdered(_)
             | ClusterRecord::UserSet { .. } => {}
             ClusterRecord::NodeNamed { node, .. } => self.supersede(RecordKey::Name(*node), number),
@@ -77,17 +77,17 @@ impl Superseded {
             ClusterRecord::Prioritised { study, .. } => {
                 self.supersede(RecordKey::Priority(*study), number);
             }
-            ClusterRecord::Wanted { study, .. } => {
+            ClusterRecord::StateRequested { study, .. } => {
                 self.supersede(RecordKey::DesiredState(*study), number)
             }
             ClusterRecord::Labelled { study, .. } => {
                 self.supersede(RecordKey::Label(*study), number)
             }
-            ClusterRecord::Told { study, .. } => {
+            ClusterRecord::Notified { study, .. } => {
                 self.supersede(RecordKey::Notification(*study), number)
             }
             ClusterRecord::Removed { study } => self.remove(*study, number),
-            ClusterRecord::Noted(_) => {
+            ClusterRecord::Logged(_) => {
                 self.event_log.push_back(number);
                 if self.event_log.len() > event_log::ENTRIES_MAX
                     && let Some(old) = self.event_log.pop_front()
@@ -184,9 +184,9 @@ mod tests {
                 at: Timestamp(0),
             },
             ClusterRecord::Prioritised { study, priority: 20 },
-            ClusterRecord::Wanted { study, wanted: DesiredState::Paused },
+            ClusterRecord::StateRequested { study, wanted: DesiredState::Paused },
             ClusterRecord::Labelled { study, label: Label::default() },
-            ClusterRecord::Told { study, records: 1 },
+            ClusterRecord::Notified { study, records: 1 },
         ];
         records.extend(removed.then_some(ClusterRecord::Removed { study }));
         records

@@ -6,8 +6,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-pub use crate::deprecated::cluster_user::*;
-
 /// A user's role. Each role includes the permissions of those before it.
 #[derive(
     Debug,
@@ -52,7 +50,8 @@ impl fmt::Display for UserRole {
 pub struct User {
     /// The role that the token grants.
     #[n(0)]
-    pub rights: UserRole,
+    #[serde(rename = "rights")]
+    pub role: UserRole,
     /// The token's hash. The token itself is not stored.
     #[n(1)]
     pub token: Digest,

@@ -4,7 +4,7 @@ use super::repeats::{NextRepeat, next_repeat};
 use super::searcher::active_max;
 use super::{Command, Engine};
 use crate::ids::{Digest, TrialId};
-use crate::record::{Conclusion, Decision, Pause, Record, TrialEnd};
+use crate::record::{Conclusion, Pause, Record, TrialEnd};
 use crate::spec::{Budget, Spec};
 use crate::study::Phase;
 use crate::trial::Trial;
@@ -16,13 +16,14 @@ const PROPOSAL_BATCH_MAX: usize = 256;
 impl Engine {
     /// Advances the study after every event: proposes trials, starts units, pauses or ends.
     pub(super) fn advance(&mut self) {
+        self.upgrade_if_possible();
         self.watch_outage();
         self.decide_waiting();
         self.review_exclusions();
         self.review_backups();
         self.queue_ready_trials();
         self.drain_after_edit();
-        if self.accepts_units() && self.control.unaccepted_edit.is_some() {
+        if self.accepts_units() && self.is_held() {
             self.stalls.end();
         } else if self.accepts_units() {
             self.propose_trials();
@@ -45,6 +46,18 @@ impl Engine {
             self.conclude();
         }
         self.rest_if_idle();
+    }
+
+    /// Lets a converted study continue under today's rules, once every node follows them.
+    fn upgrade_if_possible(&mut self) {
+        if self.study.awaits_upgrade() && self.accepts_units() && !self.has_outdated_nodes {
+            self.record(Record::StudyUpgraded);
+        }
+    }
+
+    /// Whether nothing starts until a user accepts an edit, or an operator upgrades the last node.
+    pub(super) fn is_held(&self) -> bool {
+        self.control.unaccepted_edit.is_some() || self.study.awaits_upgrade()
     }
 
     /// Stops units whose results would no longer count, or that have exceeded the pause deadline.
@@ -119,26 +132,14 @@ impl Engine {
         }
     }
 
-    /// Lets the policy use a slot: it may prefer a paused trial to a new one. False if it does not.
+    /// Lets `auto` use a slot: it may prefer a paused trial to a new one. False if it does not.
     fn offer_slot(&mut self, has_free_slot: bool) -> bool {
         let budget = self.study.creation.spec.budget;
         let is_spare = has_free_slot
             && self.searcher.is_over(&self.study)
             && !self.bounds.contended
             && (budget.wall_clock_seconds.is_some() && budget.compute_seconds.is_none());
-        if self.study.has_legs() {
-            return self.take_step(is_spare && self.study.width().is_none());
-        }
-        if self.active_trials.undecided().is_empty() {
-            return false;
-        }
-        let Some(trial) = self.searcher.policy.next_to_resume(&self.study, is_spare) else {
-            return false;
-        };
-        let epoch = self.study.trials[trial.0 as usize].epoch;
-        self.record(Record::EpochDecided { trial, epoch, decision: Decision::Continue, leg: None });
-        self.reschedule(trial);
-        true
+        self.study.has_legs() && self.take_step(is_spare && self.study.width().is_none())
     }
 
     /// Changes the budget of the study and its trials.

@@ -93,6 +93,9 @@ impl AskTell {
         if self.study.phase != Phase::Running || self.budget().trials != Some(planned) {
             self.set_budget(planned)?;
         }
+        if self.study.awaits_upgrade() {
+            self.record(Record::StudyUpgraded)?;
+        }
         if self.study.caller.as_ref() != Some(search) {
             self.record(Record::SearchChanged(search.clone()))?;
         }

@@ -2,8 +2,6 @@
 //! demand for slots and checkpoint copies.
 
 use super::{Engine, UnitAttempt};
-use crate::compat::Rule;
-use crate::encoding::Format;
 use crate::ids::{Digest, NodeId, SlotId, Timestamp, TrialId};
 use crate::program::GRACE_SECONDS;
 use crate::study::{Phase, Study};
@@ -43,7 +41,7 @@ pub struct CheckpointToCopy {
 }
 
 /// From this size on, checkpoints within an epoch get no safety copy unless much work is at stake.
-pub const LARGE_STATE_BYTES: u64 = 4 << 20;
+pub(crate) const LARGE_STATE_BYTES: u64 = 4 << 20;
 
 /// How much unreplicated training a trial with large checkpoints may risk, in milliseconds.
 const UNREPLICATED_MILLIS_MAX: f64 = 600_000.0;
@@ -58,7 +56,7 @@ impl CheckpointToCopy {
 impl Engine {
     /// Sets how many nodes hold the study's data, including those that have not joined yet. Nodes
     /// report their checkpoints on joining, so an unreported checkpoint is treated as absent.
-    pub fn expect_nodes(&mut self, nodes: usize) {
+    pub(crate) fn expect_nodes(&mut self, nodes: usize) {
         self.checkpoints.expected_nodes = Some(nodes);
     }
 
@@ -67,9 +65,9 @@ impl Engine {
         self.checkpoints.archive = Some(node);
     }
 
-    /// Sets the newest format that all nodes can replay.
-    pub(crate) fn set_record_format(&mut self, format: Format) {
-        self.checkpoints.record_format = format;
+    /// Sets whether some node runs the previous release.
+    pub(crate) fn set_outdated_nodes(&mut self, has_outdated_nodes: bool) {
+        self.has_outdated_nodes = has_outdated_nodes;
     }
 
     /// Notes that a node no longer has a checkpoint. Trials that were queued to continue from it are
@@ -87,12 +85,12 @@ impl Engine {
     }
 
     /// Sets the bounds for later decisions.
-    pub fn set_bounds(&mut self, bounds: Bounds) {
+    pub(crate) fn set_bounds(&mut self, bounds: Bounds) {
         self.bounds = bounds;
     }
 
     /// Notes that a unit of another study has taken or freed a slot.
-    pub fn slot_taken(&mut self, slot: SlotId, taken: bool, now: Timestamp) {
+    pub(crate) fn slot_taken(&mut self, slot: SlotId, taken: bool, now: Timestamp) {
         self.now = self.now.max(now);
         self.taken_slots.remove(&slot);
         if taken {
@@ -106,26 +104,27 @@ impl Engine {
     }
 
     /// The slots that have started or finished a unit of this study since the last call.
-    pub fn take_changed_slots(&mut self) -> BTreeSet<SlotId> {
+    pub(crate) fn take_changed_slots(&mut self) -> BTreeSet<SlotId> {
         self.running.take_changed()
     }
 
     /// Starts as many units as the bounds allow.
-    pub fn reconsider(&mut self, now: Timestamp) {
+    pub(crate) fn reconsider(&mut self, now: Timestamp) {
         self.now = self.now.max(now);
         self.advance();
         self.flush();
     }
 
     /// Whether a suspect unit, one that may crash its node, is running.
-    pub fn runs_suspect(&self) -> bool {
+    pub(crate) fn runs_suspect(&self) -> bool {
         self.running.has_suspect()
     }
 
     /// How many units could run with unlimited slots: the active trials, plus those still to be
     /// proposed.
-    pub fn demand(&self) -> usize {
-        if self.study.phase != Phase::Running || !self.control.should_run() {
+    pub(crate) fn demand(&self) -> usize {
+        let should_run = self.study.phase == Phase::Running && self.control.should_run();
+        if !should_run || self.study.awaits_upgrade() && self.has_outdated_nodes {
             return self.running.len();
         }
         self.active_trials.len().saturating_add(self.searcher.trials_left(&self.study) as usize)
@@ -133,7 +132,7 @@ impl Engine {
 
     /// The checkpoints that trials may resume from, and the best one, each with the node that will
     /// need it.
-    pub fn states_to_copy(&self) -> Vec<CheckpointToCopy> {
+    pub(crate) fn states_to_copy(&self) -> Vec<CheckpointToCopy> {
         let trials = self.active_trials.trials().flat_map(|trial| self.checkpoints_of(trial));
         let top = self.study.top.iter().flat_map(|trial| self.checkpoints_of(*trial));
         trials.chain(top).chain(self.best_checkpoint()).collect()
@@ -141,7 +140,7 @@ impl Engine {
 
     /// Like [`Self::states_to_copy`], but only for the trials that have changed since the last
     /// call, and the best checkpoint. Does not cover changes caused by nodes joining or leaving.
-    pub fn changed_states_to_copy(&mut self) -> Vec<CheckpointToCopy> {
+    pub(crate) fn changed_states_to_copy(&mut self) -> Vec<CheckpointToCopy> {
         let changed = self.checkpoints.take_changed();
         let best =
             self.study.best().filter(|(_, it)| self.checkpoints.mark_best_reported(it.state));
@@ -150,7 +149,7 @@ impl Engine {
     }
 
     /// Notes that copying this checkpoint failed, so that it is listed again.
-    pub fn copy_failed(&mut self, state: &Digest) {
+    pub(crate) fn copy_failed(&mut self, state: &Digest) {
         self.checkpoints.mark_copies_changed(state);
     }
 
@@ -185,7 +184,7 @@ impl Engine {
         let interval =
             (UNREPLICATED_MILLIS_MAX / self.costs.partition_millis(id)).ceil().max(1.0) as u32;
         let is_due = |checkpoint: &Checkpoint| {
-            if !self.study.rules().has(Rule::Visits) {
+            if !self.study.trains_in_visits() {
                 return checkpoint.visited.is_multiple_of(interval);
             }
             let earlier = trial.earlier_checkpoints().chain(older);
@@ -231,12 +230,12 @@ impl Engine {
     }
 
     /// Whether it is known that a node has a checkpoint.
-    pub fn knows_copy(&self, node: NodeId, state: &Digest) -> bool {
+    pub(crate) fn knows_copy(&self, node: NodeId, state: &Digest) -> bool {
         self.checkpoints.copies.get(state).is_some_and(|nodes| nodes.contains(&node))
     }
 
     /// How long this attempt may make no progress before it counts as hung, in milliseconds.
-    pub fn stall_timeout_millis(&self, attempt: &UnitAttempt) -> u64 {
+    pub(crate) fn stall_timeout_millis(&self, attempt: &UnitAttempt) -> u64 {
         let limit = u64::from(self.study.creation.spec.budget.stall_seconds) * 1000;
         if let Some(program) = &self.study.creation.spec.program {
             // Epochs say nothing about imports or downloads, and the node ends a stalled program itself.
@@ -261,7 +260,7 @@ impl Engine {
 
     /// The checkpoints that rollbacks have abandoned since the last call. They may be recomputed;
     /// otherwise they are garbage.
-    pub fn take_abandoned_states(&mut self) -> Vec<Digest> {
+    pub(crate) fn take_abandoned_states(&mut self) -> Vec<Digest> {
         self.checkpoints.take_abandoned()
     }
 

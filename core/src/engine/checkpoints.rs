@@ -3,7 +3,6 @@
 
 use super::Mirrored;
 use super::retention::Retention;
-use crate::encoding::Format;
 use crate::ids::{Digest, NodeId, Seq, TrialId};
 use crate::membership::ClusterView;
 use crate::study::Study;
@@ -29,8 +28,6 @@ pub(super) struct Checkpoints {
     /// The archive node, if there is one.
     pub(super) archive: Option<NodeId>,
     pub(super) mirrored: Mirrored,
-    /// The newest format that all nodes read. A rollback to an old fallback needs a recent one.
-    pub(super) record_format: Format,
 }
 
 impl Checkpoints {
@@ -45,7 +42,6 @@ impl Checkpoints {
             expected_nodes: None,
             archive: None,
             mirrored: Mirrored::default(),
-            record_format: Format::NEWEST,
         }
     }
 

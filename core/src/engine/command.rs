@@ -6,7 +6,6 @@ use crate::program::History;
 use crate::record::JournalEntry;
 use crate::value::Config;
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 
 /// An output of the engine. Commands must be executed in order.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,7 +31,7 @@ pub enum Command {
 }
 
 /// The command to start a unit.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct Start {
     /// The unit, its slot, its fence and its input checkpoint.
     #[n(0)]
@@ -49,14 +48,11 @@ pub struct Start {
     pub closes_epoch: bool,
     /// The trial's last epoch, for users' programs.
     #[n(4)]
-    #[serde(skip)]
     pub epochs: Option<u32>,
     /// For users' programs, at the start of an epoch.
     #[n(5)]
-    #[serde(skip)]
     pub history: Option<History>,
     /// The revision of the study that the trial runs with; `None` for the first.
     #[n(6)]
-    #[serde(skip)]
     pub revision: Option<u32>,
 }

@@ -5,7 +5,7 @@ use crate::record::Pause;
 
 /// How long a pause waits for running units, in milliseconds. Units that take longer are stopped,
 /// and rerun when the study resumes.
-pub const PAUSE_MILLIS_MAX: u64 = 60_000;
+pub(crate) const PAUSE_MILLIS_MAX: u64 = 60_000;
 
 /// The same after Ctrl-C, and for a command or function, which then still gets its grace period to save.
 const INTERRUPT_MILLIS: u64 = 8_000;

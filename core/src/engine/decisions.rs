@@ -6,7 +6,7 @@ use super::repeats::{NextRepeat, next_repeat};
 use super::suggestions::{Proposal, Suggestions};
 use crate::ids::{Epoch, TrialId};
 use crate::policy::{Boundary, Policy, Successor, decide, policy};
-use crate::record::{Decision, JournalEntry, Origin, Record};
+use crate::record::{JournalEntry, Origin, Record};
 use crate::study::Study;
 use crate::value::Config;
 use thiserror::Error;
@@ -44,7 +44,7 @@ pub fn first_config(study: &Study) -> Option<Config> {
     }
 }
 
-/// Recomputes all decisions and returns their number.
+/// Recomputes all decisions that follow today's rules, and returns their number.
 ///
 /// # Errors
 /// The first decision that differs.
@@ -60,6 +60,7 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
     let mut decisions = 0;
     for (index, entry) in journal.iter().enumerate().skip(1) {
         match &entry.record {
+            _ if study.awaits_upgrade() => {}
             record if study.has_legs() && is_step(&study, &*policy, record) => {
                 decisions += 1;
                 check_step(&study, &mut suggestions, record)?;
@@ -98,11 +99,7 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
                     let trials = u32::try_from(total).unwrap_or(u32::MAX);
                     let boundary = Boundary { study: &study, trial: *id, epoch: *epoch, trials };
                     let expected = decide(&*policy, &boundary);
-                    let is_resumed = || {
-                        *decision == Decision::Continue
-                            && policy.next_to_resume(&study, true) == Some(*id)
-                    };
-                    if expected != Some(*decision) && !is_resumed() {
+                    if expected != Some(*decision) {
                         let what = format!("{id} after {epoch}: {decision:?}");
                         let expected = format!("{expected:?}");
                         return Err(DecisionMismatch::Policy { what, expected });

@@ -18,7 +18,7 @@ impl Engine {
     }
 
     /// The nodes that cannot store checkpoints, and the last error that one of them reported.
-    pub fn full_nodes(&self) -> Option<(Vec<NodeId>, &str)> {
+    pub(crate) fn full_nodes(&self) -> Option<(Vec<NodeId>, &str)> {
         let full = self.view.nodes().filter(|(_, node)| node.standing == NodeStatus::Full);
         let full: Vec<NodeId> = full.map(|(id, _)| id).collect();
         let Some(Pause::StorageFull(message) | Pause::StorageBroken(message)) =
@@ -66,7 +66,7 @@ impl Engine {
     }
 
     /// The active trial whose unit was lost most often in a row, and how often.
-    pub fn most_lost(&self) -> Option<(TrialId, u32)> {
+    pub(crate) fn most_lost(&self) -> Option<(TrialId, u32)> {
         let losses = |trial| {
             let troubles = self.study.trial(trial)?.troubles.values();
             Some((trial, troubles.map(|trouble| trouble.losses).max()?))

@@ -8,10 +8,9 @@ use crate::spec::Budget;
 use crate::unit::{Failure, Unit, UnitOutput};
 use crate::value::Config;
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 
 /// One attempt at a unit, as a trainer reports it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct UnitAttempt {
     #[n(0)]
     pub slot: SlotId,
@@ -26,7 +25,7 @@ pub struct UnitAttempt {
 }
 
 /// An input of the engine. Any event may come late, twice or out of order.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum Event {
     /// A node has joined, or has updated its offer.
     #[n(0)]
@@ -35,7 +34,7 @@ pub enum Event {
         node: NodeId,
         /// Its incarnation number.
         #[n(1)]
-        boot: u64,
+        incarnation_number: u64,
         /// Its slots and data.
         #[n(2)]
         offer: Offer,
@@ -56,7 +55,7 @@ pub enum Event {
         node: NodeId,
         /// Its incarnation number.
         #[n(1)]
-        boot: u64,
+        incarnation_number: u64,
     },
     /// A trainer died. Its unit is lost, and its replacement is idle.
     #[n(5)]
@@ -93,26 +92,26 @@ pub enum Event {
     CancelRequested,
     /// A user has enqueued a configuration to be tried next.
     #[n(14)]
-    ConfigWanted(#[n(0)] Config),
+    ConfigRequested(#[n(0)] Config),
     /// A user has requested a different budget.
     #[n(15)]
-    BudgetWanted(#[n(0)] Budget),
+    BudgetRequested(#[n(0)] Budget),
     /// A timer tick, delivered at [`super::Engine::wake_at`] or soon after.
     #[n(16)]
     Ticked,
     /// A user has requested a retry of these failed trials.
     #[n(17)]
-    RetryWanted(#[n(0)] Vec<TrialId>),
+    RetryRequested(#[n(0)] Vec<TrialId>),
     /// A request that is ignored if one with this idempotency key has been applied. Never stored or
     /// sent: files and requests carry the key beside the event.
     #[n(18)]
     Once(#[n(0)] Digest, #[n(1)] Box<Event>),
     /// A user has accepted changed code or another search space.
     #[n(19)]
-    RevisionWanted(#[n(0)] Box<Creation>),
+    RevisionRequested(#[n(0)] Box<Creation>),
     /// A user steers one trial.
     #[n(20)]
-    SteeringWanted(#[n(0)] TrialId, #[n(1)] Steering),
+    SteeringRequested(#[n(0)] TrialId, #[n(1)] Steering),
     /// The program of a unit has made reports that end no epoch.
     #[n(21)]
     UnitReported(#[n(0)] UnitAttempt, #[n(1)] CurvePart),
@@ -138,15 +137,15 @@ impl Event {
 
     /// Whether this request may change or reopen a study that has ended.
     pub fn may_reopen_study(&self) -> bool {
-        if let Event::SteeringWanted(_, steering) = self.bare() {
+        if let Event::SteeringRequested(_, steering) = self.bare() {
             return *steering != Steering::Stop;
         }
         matches!(
             self.bare(),
-            Event::BudgetWanted(_)
-                | Event::ConfigWanted(_)
-                | Event::RetryWanted(_)
-                | Event::RevisionWanted(_)
+            Event::BudgetRequested(_)
+                | Event::ConfigRequested(_)
+                | Event::RetryRequested(_)
+                | Event::RevisionRequested(_)
         )
     }
 
@@ -160,7 +159,7 @@ impl Event {
 
     /// Whether `node` may send this event: only about its own slots, and nothing that only a leader
     /// knows.
-    pub fn may_be_sent_by(&self, node: NodeId) -> bool {
+    pub(crate) fn may_be_sent_by(&self, node: NodeId) -> bool {
         match self {
             Event::UnitRunning(attempt)
             | Event::UnitReported(attempt, _)

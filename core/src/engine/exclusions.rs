@@ -7,7 +7,7 @@ use crate::membership::Node;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first quarantine, in milliseconds. Each failed probe doubles it, up to the maximum.
-pub const QUARANTINE_MILLIS: u64 = 30_000;
+pub(crate) const QUARANTINE_MILLIS: u64 = 30_000;
 const QUARANTINE_MILLIS_MAX: u64 = 600_000;
 
 /// A slow node is first excluded for this many unit durations. Each further exclusion is longer by

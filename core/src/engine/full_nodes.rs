@@ -7,7 +7,7 @@ use crate::record::Pause;
 
 /// How long a node without free space gets no units, in milliseconds. Longer than a study stalls
 /// before it pauses.
-pub const FULL_MILLIS: u64 = 2 * STALL_MILLIS_MAX;
+pub(crate) const FULL_MILLIS: u64 = 2 * STALL_MILLIS_MAX;
 
 /// The full nodes, and the last error that one of them reported.
 #[derive(Debug, Default)]

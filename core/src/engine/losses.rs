@@ -1,7 +1,6 @@
 //! Handles lost trainers and checkpoints, and pauses a stalled study.
 
 use super::{DownloadStatus, Engine, Event, UnitAttempt};
-use crate::compat::Feature;
 use crate::ids::{Digest, Epoch, SlotId, Timestamp, TrialId};
 use crate::membership::NodeStatus;
 use crate::record::{Pause, Record, TrialEnd};
@@ -80,11 +79,7 @@ impl Engine {
         let fits = |c: &&Checkpoint| {
             trial.can_roll_back(self.resume_point(trial, **c), self.study.visits_per_epoch())
         };
-        let fallbacks = self.checkpoints.old_fallbacks(trial).filter(|c| {
-            let (_, visited, _) = self.resume_point(trial, **c);
-            Feature::of_old_rollback(visited).format() <= self.checkpoints.record_format
-        });
-        let all = trial.checkpoints.iter().chain(fallbacks);
+        let all = trial.checkpoints.iter().chain(self.checkpoints.old_fallbacks(trial));
         let others = all.filter(|c| is_wanted(c) && self.checkpoints.is_kept(&c.state));
         others.filter(fits).max_by_key(|c| c.progress()).copied()
     }
@@ -140,16 +135,8 @@ impl Engine {
         }
         let (epoch, visited, snapshot) =
             target.map_or((Epoch(1), 0, 0), |checkpoint| self.resume_point(trial, checkpoint));
-        let is_old = target.is_some_and(|checkpoint| !trial.checkpoints.contains(&checkpoint));
-        let to_old_replica = is_old.then_some(true);
         let snapshot = (snapshot > 0).then_some(snapshot);
-        self.record(Record::TrialRolledBack {
-            trial: id,
-            epoch,
-            visited,
-            to_old_replica,
-            snapshot,
-        });
+        self.record(Record::TrialRolledBack { trial: id, epoch, visited, snapshot });
     }
 
     /// The epoch and partition count at which `trial` resumes from a checkpoint. One that closes

@@ -12,8 +12,11 @@ impl Engine {
         if self.view.node(node).is_some_and(|member| member.is_alive_with(incarnation, &offer)) {
             return;
         }
-        if let Some(earlier) =
-            self.view.node(node).map(|member| member.boot).filter(|b| *b < incarnation)
+        if let Some(earlier) = self
+            .view
+            .node(node)
+            .map(|member| member.incarnation_number)
+            .filter(|b| *b < incarnation)
         {
             self.node_left(node, earlier);
         }
@@ -79,7 +82,7 @@ impl Engine {
 
     /// Sets a node's numerics class, which is recorded with its units if it differs from this
     /// term's.
-    pub fn set_class(&mut self, node: NodeId, class: Digest) {
+    pub(crate) fn set_class(&mut self, node: NodeId, class: Digest) {
         self.other_classes.remove(&node);
         let is_other = self.study.numerics.last() != Some(&class);
         if is_other {

@@ -100,7 +100,11 @@ impl Preemption {
 impl Engine {
     /// How many trials would start now if they had slots.
     pub(crate) fn queued_len(&self) -> usize {
-        if self.accepts_units() { self.planner.ready_len() } else { 0 }
+        if self.accepts_units() && !self.study.awaits_upgrade() {
+            self.planner.ready_len()
+        } else {
+            0
+        }
     }
 
     /// Whether a trial will need a slot as soon as a record is durable.
@@ -130,9 +134,14 @@ impl Engine {
         let trial = self.study.trial(id?).filter(|_| spec.workload().keeps_slots())?;
         let started = self.preemption.started.get(&trial.id).unwrap_or(&self.preemption.since);
         let age_millis = self.now.millis_since(*started);
-        // Without the edition, `model.resumes` is always the user's own word.
+        // Only a user's own `model.resumes` says that the program loads its saves.
+        let stated = self.study.creation.stated.as_ref();
+        let ordered = match stated.is_none_or(|keys| keys.contains("model.resumes")) {
+            true => Preemptible::Stated,
+            false => Preemptible::Observed,
+        };
         let own = spec.scheduling.as_ref().and_then(|it| it.preemptible);
-        let allowed = own.or(is_ordered.then_some(Preemptible::Stated));
+        let allowed = own.or(is_ordered.then_some(ordered));
         let is_trusted = allowed == Some(Preemptible::Stated) || self.study.resumes == Some(true);
         let is_asked = self.preemption.is_asked(trial.id);
         let is_verdict_due = self.preemption.restarted.iter().any(|it| self.has_process(*it));

@@ -79,7 +79,7 @@ impl Engine {
     }
 
     /// The number of slots that this study holds.
-    pub fn slots_held(&self) -> usize {
+    pub(crate) fn slots_held(&self) -> usize {
         self.running.len() + self.residents.len()
     }
 
@@ -167,12 +167,15 @@ impl Engine {
             && (self.control.is_pausing() || drains() && !self.may_start_over(trial))
     }
 
-    /// Whether a restart could cost a trial much of its training, because only the edition says that its
+    /// Whether a restart could cost a trial much of its training, because only a default says that its
     /// program resumes. A drain waits for such a trial. A node that gets SIGTERM stops it by itself.
     fn may_start_over(&self, trial: &Trial) -> bool {
         let Creation { spec, stated, .. } = &self.study.creation;
-        // The edition always sets this key: to true if `model.resumes` is the user's own word.
-        let is_assumed = stated.as_ref().is_some_and(|keys| keys.contains("run.preemptible"))
+        // A stated `run.preemptible` overrides what a stated `model.resumes` implies.
+        let is_doubtful = |keys: &BTreeSet<String>| {
+            !keys.contains("model.resumes") || keys.contains("run.preemptible")
+        };
+        let is_assumed = stated.as_ref().is_some_and(is_doubtful)
             && spec.scheduling.as_ref().and_then(|it| it.preemptible) != Some(Preemptible::Stated);
         let is_risky = || !trial.has_saved() || trial.compute_millis > UNPROVEN_MILLIS_MAX;
         is_assumed && self.study.resumes.map_or_else(is_risky, |resumes| !resumes)

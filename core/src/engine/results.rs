@@ -14,15 +14,15 @@ use crate::trouble::Others;
 use crate::unit::{Failure, Unit, UnitOutput, UnitStep};
 
 /// A unit whose model panics this many times in a row fails its trial.
-pub const PANICS_MAX: u32 = 3;
+pub(crate) const PANICS_MAX: u32 = 3;
 
 /// The same for a program that is killed while its node keeps running: a configuration that always
 /// runs out of memory must end. Preemption of the node is not counted.
-pub const KILLS_MAX: u32 = 5;
+pub(crate) const KILLS_MAX: u32 = 5;
 
 /// A unit whose input checkpoint is unusable this many times in a row fails its trial. Higher than
 /// the others, because the checkpoint may not be the cause.
-pub const UNUSABLE_MAX: u32 = 16;
+pub(crate) const UNUSABLE_MAX: u32 = 16;
 
 impl Engine {
     /// Frees a slot and returns its assignment, if it has one.

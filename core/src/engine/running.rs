@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a trainer may be silent about a unit before the unit is reclaimed. Catches what gossip
 /// cannot see: a partition between two nodes, or a lost start command.
-pub const LEASE_MILLIS_MAX: u64 = 15_000;
+pub(crate) const LEASE_MILLIS_MAX: u64 = 15_000;
 
 /// A running unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

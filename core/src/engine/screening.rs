@@ -1,7 +1,6 @@
 //! What proposals know of a configuration besides its result: how long it takes, and whether it fails
 //! at once, as one that runs out of memory does.
 
-use crate::compat::Rule;
 use crate::record::TrialEnd;
 use crate::search::{Ask, LinearModel, Sampler};
 use crate::space::{Point, Space};
@@ -26,7 +25,7 @@ pub(super) fn speed_bonus(study: &Study, space: &Space) -> Option<LinearModel> {
 
 /// A model of the logarithm of an epoch's milliseconds, if time limits the search.
 pub(super) fn epoch_time(study: &Study, space: &Space) -> Option<LinearModel> {
-    let (_, share_left) = study.time_left().filter(|_| study.is_asynchronous())?;
+    let (_, share_left) = study.time_left().filter(|_| study.is_asynchronous)?;
     // Speed buys nothing if the trial budget runs out first.
     let ended = study.trials.len() - study.active().count();
     if ended as f64 > (1.0 - share_left) * study.search_end() as f64 {
@@ -45,9 +44,8 @@ pub(super) fn screening_trials<'a>(
     view: Option<&View>,
 ) -> Option<Vec<&'a Trial>> {
     let search = &study.creation.spec.search;
-    let is_screened = study.rules.has(Rule::ParallelSearch)
-        && search.policy.has_rungs()
-        && matches!(search.sampler, SamplerKind::Tpe | SamplerKind::Gp);
+    let is_screened =
+        search.policy.has_rungs() && matches!(search.sampler, SamplerKind::Tpe | SamplerKind::Gp);
     if !is_screened {
         return Some(Vec::new());
     }

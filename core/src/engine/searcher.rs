@@ -85,7 +85,7 @@ impl Searcher {
         }
         let starts_together = study.creation.spec.search.concurrency.is_none()
             && !self.suggestions.is_adaptive()
-            && !study.is_asynchronous();
+            && !study.is_asynchronous;
         active < active_max(study, slots) || (starts_together && remaining <= 2 * slots)
     }
 
@@ -149,7 +149,7 @@ pub(super) fn active_max(study: &Study, slots: u64) -> u64 {
     match search.concurrency {
         Some(concurrency) => concurrency.max(1).into(),
         None if Auto::of(search.policy).is_some() && study.partitions() == 1 => slots,
-        None if !study.is_asynchronous() => 2 * slots,
+        None if !study.is_asynchronous => 2 * slots,
         None if study.partitions() > 1 => slots + slots.div_ceil(4),
         None => slots,
     }

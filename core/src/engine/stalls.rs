@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// How long the engine waits for absent nodes while nothing runs; if data is missing, the study
 /// then pauses. Also how long a trial waits for a node that has its checkpoint.
-pub const STALL_MILLIS_MAX: u64 = 5_000;
+pub(crate) const STALL_MILLIS_MAX: u64 = 5_000;
 
 /// How many partitions the cause of a pause names.
 const NAMED_MAX: usize = 16;

@@ -7,7 +7,7 @@
 
 use super::{curves, dynamic, priors, screening};
 use crate::ids::{Epoch, TrialId};
-use crate::policy::{Auto, Halving, PROPOSALS_PER_RUNG, Population, Successor};
+use crate::policy::{Halving, PROPOSALS_PER_RUNG, Population, Successor};
 use crate::record::TrialEnd;
 use crate::search::{Ask, CurveGp, History, Measurement, Sampler, TrialOutcome, sampler};
 use crate::spec::{Inputs, Ranking, SamplerKind, Spec};
@@ -102,7 +102,7 @@ impl Suggestions {
         self.history.bonus = screening::speed_bonus(study, space);
         let own_view = (view.is_none() && uses_results && curves::are_modelled(study))
             .then(|| self.visible_epochs(study, None, 0..visible_trials(study, trial)));
-        let own_view = own_view.flatten().map(|epochs| View::through(study, &epochs));
+        let own_view = own_view.map(|epochs| View::through(study, &epochs));
         self.ask(study, view.or(own_view.as_ref()), &screened)
     }
 
@@ -167,9 +167,7 @@ impl Suggestions {
             Some(_) => trial,
             None => visible_trials(study, trial).max(first),
         };
-        let Some(epochs) = self.visible_epochs(study, view, 0..through) else {
-            return Proposal::Wait;
-        };
+        let epochs = self.visible_epochs(study, view, 0..through);
         let own_view =
             (view.is_none() && curves::are_modelled(study)).then(|| View::through(study, &epochs));
         let results =
@@ -204,9 +202,7 @@ impl Suggestions {
         let trial = study.trials.len() as u32;
         let through = if view.is_some() { trial } else { visible_trials(study, trial) };
         let unsettled = self.settled..through;
-        let Some(epochs) = self.visible_epochs(study, view, unsettled.clone()) else {
-            return false;
-        };
+        let epochs = self.visible_epochs(study, view, unsettled.clone());
         for (other, epoch) in unsettled.zip(epochs) {
             let Some(outcome) = result(study, other, epoch) else { return false };
             if let Some(position) = self.positions[other as usize] {
@@ -220,26 +216,16 @@ impl Suggestions {
     }
 
     /// The last epoch that counts of each of `trials`, for a proposal based on all trials up to
-    /// their end. `None` if one is not known yet. The `auto` policy hides the newest cohorts, which
-    /// are left out.
-    fn visible_epochs(
-        &self,
-        study: &Study,
-        view: Option<&View>,
-        trials: Range<u32>,
-    ) -> Option<Vec<Epoch>> {
+    /// their end.
+    fn visible_epochs(&self, study: &Study, view: Option<&View>, trials: Range<u32>) -> Vec<Epoch> {
         if let Some(view) = view {
-            return Some(trials.map(|trial| view.trials[trial as usize].through()).collect());
+            return trials.map(|trial| view.trials[trial as usize].through()).collect();
         }
-        let search = &study.creation.spec.search;
+        if study.creation.spec.search.inputs == Inputs::Arrived {
+            return vec![Epoch(u32::MAX); trials.len()];
+        }
         let through = trials.end;
-        if search.inputs == Inputs::Arrived {
-            return Some(vec![Epoch(u32::MAX); trials.len()]);
-        }
-        let Some(auto) = Auto::of(search.policy) else {
-            return Some(trials.map(|trial| self.visible_epoch(trial, through)).collect());
-        };
-        auto.visible_epochs(study, trials)
+        trials.map(|trial| self.visible_epoch(trial, through)).collect()
     }
 
     /// The last epoch of `trial` that counts for a proposal based on all trials below `through`.
@@ -294,8 +280,9 @@ fn result(study: &Study, trial: u32, epoch: Epoch) -> Option<TrialOutcome> {
     }
     // Without rungs, a running trial's value so far would pass for its final one.
     let is_partial =
-        study.is_asynchronous() && current.end.is_none() && !spec.search.policy.has_rungs();
-    if is_partial || epoch == Auto::HIDDEN {
+        study.is_asynchronous && current.end.is_none() && !spec.search.policy.has_rungs();
+    // Nothing of a trial is visible through epoch 0.
+    if is_partial || epoch == Epoch(0) {
         return Some(TrialOutcome::Pending);
     }
     let has_arrived = spec.search.inputs == Inputs::Arrived;

@@ -2,7 +2,6 @@
 
 use super::costs::UnitKind;
 use super::{Command, Engine, UnitAttempt};
-use crate::compat::Rule;
 use crate::ids::{NodeId, SlotId};
 use crate::unit::{UnitOutput, UnitStep};
 use crate::visit::Route;
@@ -12,7 +11,7 @@ impl Engine {
     pub(super) fn route_of(&self, attempt: &UnitAttempt) -> Option<Route> {
         let UnitStep::Train(first) = attempt.unit.step else { return None };
         let trial = self.study.trial(attempt.unit.trial);
-        let trial = trial.filter(|_| self.study.rules().has(Rule::Visits))?;
+        let trial = trial.filter(|_| self.study.trains_in_visits())?;
         let (node, cost) = (attempt.slot.node, self.costs.trial_millis(trial.id));
         Some(self.study.route(trial, first, |partition, begins_visit| {
             let step = UnitStep::Train(partition);
@@ -32,7 +31,7 @@ impl Engine {
 
     /// Asks the units on one node, or on all, to save after their current partition.
     pub(super) fn shorten_units(&mut self, node: Option<NodeId>) {
-        if self.study.rules().has(Rule::Visits) {
+        if self.study.trains_in_visits() {
             for attempt in self.running.shorten(node) {
                 self.outbox.push(Command::ShortenUnit(attempt));
             }

@@ -49,8 +49,8 @@ impl Engine {
 
     /// Notes the start and the end of an outage.
     pub(super) fn watch_outage(&mut self) {
-        let can_train = self.slots_held() > 0 || self.view.nodes().any(|(_, node)| node.is_open());
-        if can_train {
+        let has_nodes = self.slots_held() > 0 || self.view.nodes().any(|(_, node)| node.is_open());
+        if has_nodes && !self.study.awaits_upgrade() {
             self.discount_outage();
             self.wall_clock.outage_since = None;
         } else {

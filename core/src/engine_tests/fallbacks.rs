@@ -1,7 +1,6 @@
 //! A trial that trains faster than its checkpoints are replicated.
 
 use super::*;
-use crate::encoding::Format;
 use crate::ids::Epoch;
 
 /// Node 1 has trained 20 epochs, of which only the first has reached node 2.
@@ -18,7 +17,7 @@ fn far_ahead_of_its_replica() -> Leader {
 
 fn rolled_back_to_first_epoch() -> Record {
     let (trial, epoch) = (TrialId(0), Epoch(2));
-    Record::TrialRolledBack { trial, epoch, visited: 0, to_old_replica: Some(true), snapshot: None }
+    Record::TrialRolledBack { trial, epoch, visited: 0, snapshot: None }
 }
 
 #[test]
@@ -49,13 +48,6 @@ fn a_newer_replica_replaces_it() {
     assert!(!leader.engine.keeps(&state(0, 1, 1)));
 }
 
-#[test]
-fn during_an_upgrade_it_rolls_back_as_older_nodes_expect() {
-    let mut leader = far_ahead_of_its_replica();
-    leader.engine.set_record_format(Format::V3);
-    assert!(appended(&leader.send(left(1, 1))).contains(&rolled_back(0, 1, 0)));
-}
-
 /// Node 1 has trained 14 of 20 partitions, and only the second checkpoint has reached node 2.
 fn far_ahead_within_an_epoch() -> Leader {
     let nodes = [offer(1, 0..20), offer(0, 0..20)];
@@ -68,7 +60,7 @@ fn far_ahead_within_an_epoch() -> Leader {
 
 fn rolled_back_to_second_unit() -> Record {
     let (trial, epoch) = (TrialId(0), Epoch(1));
-    Record::TrialRolledBack { trial, epoch, visited: 2, to_old_replica: Some(true), snapshot: None }
+    Record::TrialRolledBack { trial, epoch, visited: 2, snapshot: None }
 }
 
 #[test]
@@ -112,11 +104,4 @@ fn a_replicated_unit_is_released_once_it_is_too_old_to_resume_from() {
     assert!(leader.engine.keeps(&state(0, 1, 2)));
     leader.advance(last_of_second_epoch, 3, 1.0);
     assert!(!leader.engine.keeps(&state(0, 1, 2)));
-}
-
-#[test]
-fn nodes_of_format_4_get_no_rollback_to_an_old_unit() {
-    let mut leader = far_ahead_within_an_epoch();
-    leader.engine.set_record_format(Format::V4);
-    assert!(appended(&leader.send(left(1, 1))).contains(&rolled_back(0, 1, 0)));
 }

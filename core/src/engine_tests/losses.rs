@@ -247,8 +247,8 @@ fn on_four_nodes(node_failures: Option<u32>) -> (Leader, UnitAttempt) {
 /// Restarts a node, and returns the running attempts.
 fn restart(leader: &mut Leader, node: NodeId) -> Vec<UnitAttempt> {
     let member = leader.engine.view().node(node).expect("it is there").clone();
-    leader.settle(left(node.0, member.boot));
-    leader.settle(joined(node.0, member.boot + 1, member.offer));
+    leader.settle(left(node.0, member.incarnation_number));
+    leader.settle(joined(node.0, member.incarnation_number + 1, member.offer));
     leader.engine.running().copied().collect()
 }
 
@@ -271,7 +271,7 @@ fn crashes_of_the_whole_cluster_count_like_those_of_a_single_node() {
     let crashes = (1..=2 * LOSSES).find(|_| {
         let (mut successor, _) = leader.successor();
         for (node, member) in leader.engine.view().nodes() {
-            successor.send(joined(node.0, member.boot + 1, member.offer.clone()));
+            successor.send(joined(node.0, member.incarnation_number + 1, member.offer.clone()));
         }
         let restarted = successor.settle(Event::UnitFailed(attempt, Failure::TrainerLost));
         attempt = restarted.first().copied().unwrap_or(attempt);

@@ -84,7 +84,7 @@ fn a_timeout_counts_all_epochs_and_a_retry_starts_afresh() {
     assert_eq!(leader.wait(1).send(Event::Ticked), [Command::StopUnit(second)]);
     leader.settle(Event::UnitFailed(second, Failure::Stopped));
     assert_eq!(leader.engine.study().failures()[0].0, "exceeded budget.trial_timeout of 1s");
-    let again = leader.settle(Event::RetryWanted(vec![TrialId(0); 2]))[0];
+    let again = leader.settle(Event::RetryRequested(vec![TrialId(0); 2]))[0];
     assert_eq!(
         (again.unit, again.input, leader.engine.study().best()),
         (train(0, 1, 0), None, None)

@@ -65,7 +65,7 @@ fn repeats_of_a_finished_study_are_those_that_it_would_have_had() {
     let mut leader = finished(grid(None, 1), lucky);
     assert_eq!(leader.engine.study().best().unwrap().0, TrialId(2));
     let budget = Budget { repeats: Some(8), ..leader.engine.study().creation.spec.budget };
-    let attempts = leader.settle(Event::BudgetWanted(budget));
+    let attempts = leader.settle(Event::BudgetRequested(budget));
     finish(&mut leader, attempts, lucky);
     let stated = finished(grid(Some(8), 1), lucky);
     assert_eq!(leader.engine.study().estimate(), stated.engine.study().estimate());
@@ -77,7 +77,7 @@ fn enough_further_repeats_race_again_and_a_few_narrow_the_interval() {
     for (repeats, held_out) in [(10, 8..14), (18, 18..22)] {
         let budget =
             Budget { repeats: Some(repeats), ..leader.engine.study().creation.spec.budget };
-        let attempts = leader.settle(Event::BudgetWanted(budget));
+        let attempts = leader.settle(Event::BudgetRequested(budget));
         finish(&mut leader, attempts, lucky);
         let expected: Vec<TrialId> = held_out.map(TrialId).collect();
         assert_eq!(leader.engine.study().estimate().unwrap().trials, expected);
@@ -121,11 +121,11 @@ fn a_study_without_a_value_ends_without_its_repeats() {
 #[test]
 fn excluding_the_winning_configuration_excludes_its_repeats() {
     let mut leader = finished(grid(Some(8), 1), lucky);
-    leader.settle(Event::SteeringWanted(TrialId(1), Steering::Exclude));
+    leader.settle(Event::SteeringRequested(TrialId(1), Steering::Exclude));
     let study = leader.engine.study();
     assert_eq!((study.best().unwrap().0, study.estimate()), (TrialId(7), None));
     assert_eq!(study.stored_best(), Some(state(7, 1, 1)));
-    leader.settle(Event::SteeringWanted(TrialId(1), Steering::Include));
+    leader.settle(Event::SteeringRequested(TrialId(1), Steering::Include));
     assert_eq!(leader.engine.study().best().unwrap().0, TrialId(8));
 }
 
@@ -151,7 +151,7 @@ fn the_search_continues_after_a_round_of_repeats() {
     let (mut leader, attempts) = Leader::with_nodes(creation, [offer(3, 0..PARTITIONS)]);
     run(&mut leader, attempts, 3, 1);
     let budget = Budget { repeats: Some(8), ..Budget::new(30, 3) };
-    let attempts = leader.settle(Event::BudgetWanted(budget));
+    let attempts = leader.settle(Event::BudgetRequested(budget));
     run(&mut leader, attempts, 3, 2);
     let study = leader.engine.study();
     let repeats = study.trials.iter().filter(|trial| trial.repeat_of().is_some());

@@ -3,7 +3,6 @@
 use super::processes::program_study;
 use super::snapshots::Run;
 use super::*;
-use crate::compat::Rules;
 use crate::curve::{CurvePart, Point, Position};
 use crate::ids::Epoch;
 use crate::program::{Exit, ProgramOutput};
@@ -82,7 +81,7 @@ fn a_first_trial_of_open_length_shows_no_progress() {
 #[test]
 fn only_its_own_exit_shows_a_programs_end_and_the_longest_trial_predicts_it() {
     let mut study = program_study(4, *crate::spec::EPOCHS.end(), PolicyKind::None);
-    Rules::for_new(&study.spec).store(&mut study.spec);
+    study.spec.derive_settings();
     let mut run = Run(Leader::start(study).0, None);
     run.send(joined(1, 1, offer(1, [0])));
     // For each epoch: whether the program has exited, and whether the next one is expected to be its last.

@@ -134,10 +134,10 @@ fn auto_is_deterministic_with_an_adaptive_sampler_and_failing_trials() {
     let summaries = assert_deterministic(creation.clone());
     let stopped = summaries.iter().filter(|summary| summary.2 == Some(TrialEnd::Stopped)).count();
     assert!((40..=66).contains(&stopped), "{stopped} of 70 were stopped");
-    // The last proposal depends on the results of the first cohorts.
+    // The last proposal depends on results, and one of the initial design does not.
     creation.spec.search.inputs = Inputs::Named { lag: 100 };
     let blind = assert_deterministic(creation);
-    assert_eq!(blind[20].0, summaries[20].0);
+    assert_eq!(blind[5].0, summaries[5].0);
     assert_ne!(blind[69].0, summaries[69].0);
 }
 
@@ -146,7 +146,6 @@ fn auto_is_deterministic_with_patience_and_two_objectives() {
     let auto = PolicyKind::Auto { min_epochs: 1, cohort: 16 };
     let mut creation = search_study(30, 9, SamplerKind::Sobol, auto);
     creation.spec.search.patience = Some(2);
-    creation.spec.search.prunes_by_front = Some(true);
     let mut opposite = creation.spec.objective.clone();
     opposite.direction = crate::spec::Direction::Maximize;
     creation.spec.others = vec![opposite];
@@ -176,7 +175,7 @@ fn a_changed_lag_forgets_no_result_and_replays() {
             Leader::with_nodes(creation.clone(), [offer(slots, 0..PARTITIONS)]);
         run(&mut leader, attempts, slots, slots.into());
         let budget = Budget { trials: Some(40), lag: Some(11), ..creation.spec.budget };
-        let attempts = leader.settle(Event::BudgetWanted(budget));
+        let attempts = leader.settle(Event::BudgetRequested(budget));
         assert_eq!(attempts.len() as u32, slots.min(12));
         assert_eq!(
             [14, 20, 21].map(|trial| leader.engine.study().visible_trials(trial)),
@@ -218,7 +217,7 @@ fn an_ended_study_resumes_with_a_larger_budget() {
     run(&mut leader, attempts, 2, 1);
     let units = leader.engine.study().commits;
     let budget = Budget { trials: Some(6), epochs: 3, ..few.spec.budget };
-    let attempts = leader.settle(Event::BudgetWanted(budget));
+    let attempts = leader.settle(Event::BudgetRequested(budget));
     run(&mut leader, attempts, 2, 2);
     // One more epoch for four trials, and three epochs for two new ones. An epoch is two partitions
     // and a validation.
@@ -237,7 +236,7 @@ fn an_adaptive_sampler_waits_for_extended_trials() {
             Leader::with_nodes(creation.clone(), [offer(slots, 0..PARTITIONS)]);
         run(&mut leader, attempts, slots, seed);
         let budget = Budget { trials: Some(20), epochs: 3, ..creation.spec.budget };
-        let attempts = leader.settle(Event::BudgetWanted(budget));
+        let attempts = leader.settle(Event::BudgetRequested(budget));
         run(&mut leader, attempts, slots, seed);
         summarize(&leader)
     };
@@ -252,7 +251,7 @@ fn an_ended_population_resumes_with_a_larger_budget() {
     run(&mut leader, attempts, 2, 1);
     assert_eq!(leader.engine.study().trials.len(), 5);
     let budget = Budget { epochs: 7, ..creation.spec.budget };
-    let attempts = leader.settle(Event::BudgetWanted(budget));
+    let attempts = leader.settle(Event::BudgetRequested(budget));
     run(&mut leader, attempts, 2, 2);
     assert_eq!(leader.engine.study().trials.len(), 7, "after epochs 2, 4 and 6");
 }
@@ -263,9 +262,9 @@ fn an_enqueued_configuration_is_tried_next() {
     let (mut leader, attempts) = Leader::with_nodes(creation.clone(), [offer(1, 0..PARTITIONS)]);
     run(&mut leader, attempts, 1, 1);
     let enqueued = Config::from([("rate".to_owned(), 0.5.into())]);
-    assert_eq!(leader.settle(Event::ConfigWanted(enqueued)), [], "it has had its trials");
+    assert_eq!(leader.settle(Event::ConfigRequested(enqueued)), [], "it has had its trials");
     let budget = Budget { trials: Some(4), ..creation.spec.budget };
-    let attempts = leader.settle(Event::BudgetWanted(budget));
+    let attempts = leader.settle(Event::BudgetRequested(budget));
     run(&mut leader, attempts, 1, 2);
     let config = &leader.engine.study().trials[3].config;
     assert_eq!(config["rate"], 0.5.into());
@@ -280,12 +279,12 @@ fn a_change_with_a_known_idempotency_key_is_ignored() {
     let key = |name: &str| Some(Digest::of(name.as_bytes()));
     let config = Config::from([("rate".to_owned(), 0.5.into())]);
     for name in ["first", "first", "second"] {
-        leader.settle(Event::ConfigWanted(config.clone()).once(key(name)));
+        leader.settle(Event::ConfigRequested(config.clone()).once(key(name)));
     }
     assert_eq!(leader.engine.study().enqueued.len(), 2);
     for trials in [4, 5] {
         let budget = Budget { trials: Some(trials), ..creation.spec.budget };
-        leader.settle(Event::BudgetWanted(budget).once(key("third")));
+        leader.settle(Event::BudgetRequested(budget).once(key("third")));
     }
     assert_eq!(leader.engine.study().creation.spec.budget.trials, Some(4));
 }
@@ -295,5 +294,5 @@ fn an_invalid_budget_changes_nothing() {
     let creation = search_study(2, 1, SamplerKind::Random, PolicyKind::None);
     let (mut leader, _) = Leader::with_nodes(creation.clone(), [offer(1, 0..PARTITIONS)]);
     let budget = Budget { epochs: 0, ..creation.spec.budget };
-    assert_eq!(leader.send(Event::BudgetWanted(budget)), []);
+    assert_eq!(leader.send(Event::BudgetRequested(budget)), []);
 }

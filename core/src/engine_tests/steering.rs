@@ -7,7 +7,7 @@ use crate::spec::PolicyKind;
 use crate::value::Config;
 
 fn steer(trial: u32, steering: Steering) -> Event {
-    Event::SteeringWanted(TrialId(trial), steering)
+    Event::SteeringRequested(TrialId(trial), steering)
 }
 
 /// Runs attempts until none is left. Earlier trials and later epochs are better.

@@ -24,7 +24,7 @@ fn the_wall_clock_stands_still_while_no_node_can_train() {
     let (mut leader, _) = limited(Some(25), None);
     leader.send(joined(2, 1, offer(0, [0])));
     leader.wait(3_000).settle(left(1, 1));
-    leader.wait(60_000).settle(Event::ConfigWanted(Default::default()));
+    leader.wait(60_000).settle(Event::ConfigRequested(Default::default()));
     leader.wait(60_000).settle(Event::Ticked);
     let attempts = leader.settle(joined(1, 2, offer(1, [0])));
     assert_eq!(leader.engine.study().active_millis, 3_000);

@@ -1,7 +1,6 @@
 //! Broken and slow nodes: confirmation of errors, quarantine, giving up, and backup attempts.
 
 use super::*;
-use crate::cluster::event_log::{self, EventKind};
 use crate::space::{Domain, Space};
 use crate::spec::{SamplerKind, Scheduling};
 
@@ -183,21 +182,4 @@ fn a_backup_takes_over_when_the_originals_node_is_lost() {
         (vec![failed(original, Failure::TrainerLost)], vec![])
     );
     assert_eq!(appended(&leader.finish(backups[0], 1.0)).len(), 1);
-}
-
-#[test]
-fn a_release_without_quarantines_can_read_their_events() {
-    let study = "digits".to_owned();
-    let name = "node2".to_owned();
-    let what = EventKind::NodeReadmitted { study: study.clone(), name };
-    let entry =
-        event_log::EventLogEntry { number: 1, at: Timestamp(2), what, by: None, repeats: 0 };
-    let bytes = minicbor::to_vec(&entry).unwrap();
-    assert_eq!(minicbor::decode::<event_log::EventLogEntry>(&bytes).unwrap(), entry);
-    let mut older = minicbor::Decoder::new(&bytes);
-    older.array().unwrap();
-    for _ in 0..2 {
-        older.skip().unwrap();
-    }
-    assert_eq!(older.decode::<EventKind>().unwrap(), EventKind::DataMoved { study });
 }

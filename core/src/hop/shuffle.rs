@@ -6,7 +6,6 @@
 //! With recorded visits, a block is one node's share, and the order within it is shuffled too.
 
 use super::spread_starts;
-use crate::compat::{Rule, Rules};
 use crate::ids::{Epoch, PartitionId, TrialId};
 use crate::random::Random;
 use crate::record::{Creation, parts_of};
@@ -15,7 +14,7 @@ use std::ops::Range;
 
 const BLOCKS_MAX: u32 = 8;
 
-/// The order in which the trials of a study with [`Rule::ShuffledOrder`] visit its partitions.
+/// The order in which the trials of a study visit its partitions, if each pass has its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shuffle {
     seed: u64,
@@ -32,7 +31,7 @@ impl Shuffle {
     pub fn of(creation: &Creation) -> Option<Self> {
         let (spec, partitions) = (&creation.spec, creation.manifest.partitions.len() as u32);
         let visits = spec.partitions_per_epoch.unwrap_or(partitions).min(partitions);
-        (Rules::of(spec).has(Rule::ShuffledOrder) && Self::fits(partitions, visits)).then(|| Self {
+        (spec.shuffles_order.is_some() && Self::fits(partitions, visits)).then(|| Self {
             shares: creation.manifest.shares(),
             ..Self::new(spec.seed, partitions, visits)
         })

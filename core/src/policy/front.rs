@@ -1,7 +1,6 @@
 //! Pruning with several objectives: trials are ranked by Pareto front, then by crowding distance.
 
 use super::Boundary;
-use crate::compat::Rule;
 use crate::ids::TrialId;
 use crate::search::pareto::{crowding, dominates, fronts};
 use crate::spec::Objective;
@@ -23,7 +22,7 @@ pub(crate) fn front_order(costs: &[Vec<f64>]) -> Vec<usize> {
 impl Boundary<'_> {
     /// Whether trials are compared in all objectives.
     pub(super) fn prunes_by_front(&self) -> bool {
-        self.study.rules.has(Rule::FrontPruning) && !self.study.creation.spec.others.is_empty()
+        !self.study.creation.spec.others.is_empty()
     }
 
     /// How many of `trials` rank before this one at the epoch, and how many have reached it.

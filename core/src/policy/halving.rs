@@ -80,7 +80,7 @@ impl Halving {
     /// Scales the first round of the brackets to this many trials, if a number is given. The trials
     /// of an extension get full rounds.
     #[must_use]
-    pub fn scaled_to(mut self, trials: Option<u32>) -> Self {
+    pub(crate) fn scaled_to(mut self, trials: Option<u32>) -> Self {
         let Some(trials) = trials.map(|trials| u64::from(trials.max(1))) else { return self };
         let round = self.round_len();
         let mut unscaled_end = 0;
@@ -95,7 +95,7 @@ impl Halving {
     }
 
     /// The number of trials in one round of all brackets.
-    pub fn round_len(&self) -> u64 {
+    pub(crate) fn round_len(&self) -> u64 {
         self.brackets.iter().map(|bracket| u64::from(bracket.cohort)).sum()
     }
 
@@ -110,7 +110,7 @@ impl Halving {
     }
 
     /// How many trials the largest cohort has.
-    pub fn cohort_max(&self) -> u32 {
+    pub(crate) fn cohort_max(&self) -> u32 {
         self.brackets.iter().map(|bracket| bracket.cohort).max().unwrap_or(1)
     }
 

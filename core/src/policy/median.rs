@@ -2,7 +2,6 @@
 //! mean of the trial itself instead of its best value. A define-by-run study uses Optuna's variant.
 
 use super::{Boundary, Policy};
-use crate::compat::Rule;
 use crate::ids::TrialId;
 use crate::record::Decision;
 use crate::spec::Inputs;
@@ -30,12 +29,12 @@ impl Policy for Median {
         let objective = &at.study.creation.spec.objective;
         let mean = |trial: TrialId| Some(at.standing_of(trial)?.mean);
         let Some(own) = mean(at.trial) else { return Some(Decision::Continue) };
+        let is_by_best = at.study.creation.spec.dynamic().is_some();
         let is_named = matches!(self.inputs, Inputs::Named { .. });
         let others = (0..at.trial.0).map(TrialId);
         if is_named && others.clone().any(|other| at.is_open(other)) {
-            let is_by_mean = !at.prunes_by_front() && !at.study.rules.has(Rule::MedianOfBest);
-            let is_early = is_by_mean && at.study.rules.has(Rule::ParallelSearch);
-            return is_early.then(|| self.certain_decision(at, own)).flatten();
+            let is_by_mean = !at.prunes_by_front() && !is_by_best;
+            return is_by_mean.then(|| self.certain_decision(at, own)).flatten();
         }
         if at.prunes_by_front() {
             let end = if is_named { at.trial.0 + 1 } else { at.study.trials.len() as u32 };
@@ -44,7 +43,7 @@ impl Policy for Median {
             let stops = is_behind && at.is_dominated((0..end).map(TrialId));
             return Some(if stops { Decision::Stop } else { Decision::Continue });
         }
-        if at.study.rules.has(Rule::MedianOfBest) {
+        if is_by_best {
             let end = if is_named { at.trial.0 } else { at.study.trials.len() as u32 };
             return Some(self.decide_by_best(at, (0..end).map(TrialId)));
         }

@@ -23,10 +23,6 @@ impl Policy for Patience {
         self.policy.decidable(study, trials, waiting)
     }
 
-    fn next_to_resume(&self, study: &Study, is_spare: bool) -> Option<TrialId> {
-        self.policy.next_to_resume(study, is_spare)
-    }
-
     fn decide(&self, at: &Boundary<'_>) -> Option<Decision> {
         let trial = at.study.trial(at.trial);
         let first_epoch = trial.map_or(Epoch(0), |trial| trial.start_epoch());

@@ -73,7 +73,7 @@ impl Population {
     }
 
     /// The total number of successors.
-    pub fn successors_len(&self, spec: &Spec) -> u64 {
+    pub(crate) fn successors_len(&self, spec: &Spec) -> u64 {
         u64::from(self.replaced()) * u64::from(self.comparisons(spec))
     }
 

@@ -8,6 +8,7 @@ mod ledger;
 mod opening;
 mod rungs;
 
+pub(super) use rungs::ladder;
 pub use rungs::rungs_of;
 
 use super::{Auto, Boundary, Policy};

@@ -1,4 +1,4 @@
-//! How the `auto` policies rank the trials at a rung, and how many of them pass it.
+//! How the `auto` policy ranks the trials at a rung, and how many of them pass it.
 
 use super::Boundary;
 use super::front::front_order;
@@ -61,7 +61,7 @@ pub(super) fn is_reversed(rankings: &[Ranking]) -> bool {
 }
 
 /// Kendall's tau-a: concordant minus discordant pairs, as a share of all pairs.
-pub(super) fn kendall_tau(values: &[(f64, f64)]) -> f64 {
+fn kendall_tau(values: &[(f64, f64)]) -> f64 {
     let sign = |a: f64, b: f64| i64::from(a > b) - i64::from(a < b);
     let mut balance = 0;
     for (index, a) in values.iter().enumerate() {

@@ -3,11 +3,10 @@
 use crate::ids::Digest;
 use crate::unit::UnitStep;
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 /// The blobs of a data set.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Manifest {
     /// The partitions in order.
     #[n(0)]
@@ -23,17 +22,15 @@ pub struct Manifest {
     pub problem: String,
     /// The archive of the project, unless it runs in place.
     #[n(4)]
-    #[serde(skip)]
     pub code: Option<Blob>,
     /// Set if user code reads the data's files. `partitions`, `validation` and `test` are then only
     /// summaries, and are not stored as blobs.
     #[n(5)]
-    #[serde(skip)]
     pub shards: Option<Shards>,
 }
 
 /// A blob of rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Blob {
     /// Its content hash.
     #[n(0)]
@@ -63,8 +60,7 @@ pub struct Shards {
     /// Overrides the cluster's number of replicas.
     #[n(4)]
     pub replicas: Option<u32>,
-    /// For each node's share of the partitions, in their order: the lengths of its visits. Format 11, as is
-    /// the rest.
+    /// For each node's share of the partitions, in their order: the lengths of its visits.
     #[n(5)]
     pub visits: Option<Vec<Vec<u32>>>,
     /// Set if the training shards stay in an object store, and nodes only cache them.
@@ -116,7 +112,7 @@ impl Shards {
     }
 
     /// The prefix of a step's shards, if they stay in the store.
-    pub fn prefix_of(&self, step: UnitStep) -> Option<&str> {
+    pub(crate) fn prefix_of(&self, step: UnitStep) -> Option<&str> {
         let store = self.store.as_ref()?;
         if step == UnitStep::Validate { store.validation.as_deref() } else { Some(&store.training) }
     }

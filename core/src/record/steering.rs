@@ -3,10 +3,9 @@
 use crate::ids::TrialId;
 use crate::value::Config;
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 
 /// What a user does with one trial.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum Steering {
     /// Ends it now. It keeps its results and its newest checkpoint.
     #[n(0)]

@@ -2,7 +2,6 @@
 //! them trains nothing but still sees real curves.
 
 use super::{Replay, Replayed};
-use crate::compat::Rules;
 use crate::program::ProgramSpec;
 use crate::search::{LagRule, Spread};
 use crate::space::{Domain, Scale, Space};
@@ -95,7 +94,7 @@ impl Curves {
             spec.search.adapt(LagRule::Fixed);
         }
         spec.budget.wall_clock_seconds = wall_clock;
-        Rules::for_new(&spec).store(&mut spec);
+        spec.derive_settings();
         spec.program =
             case.restarts.then(|| ProgramSpec { keeps_slots: true, ..ProgramSpec::default() });
         let (regret, replayed, _) =

@@ -1,7 +1,6 @@
 //! Estimates what determinism costs a study, by running its waiting rules on synthetic learning curves.
 
 use super::Replay;
-use crate::compat::Rules;
 use crate::random::Random;
 use crate::space::{Domain, Scale, Space};
 use crate::spec::{Inputs, PolicyKind, SamplerKind, Spec};
@@ -47,7 +46,7 @@ impl IdleForecast {
         let idle = |inputs| {
             let mut spec = model.clone();
             spec.search.inputs = inputs;
-            Rules::for_new(&spec).store(&mut spec);
+            spec.derive_settings();
             Replay { spec, slots, epochs: u32::MAX.into(), unevenness: UNEVENNESS, curve: &curve }
                 .run()
                 .idle

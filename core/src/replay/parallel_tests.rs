@@ -1,7 +1,6 @@
-//! The search rules for many slots, with the `auto` of format 8, in virtual time. Every study's decisions are replayed.
+//! The search rules for many slots, in virtual time. Every study's decisions are replayed.
 
 use super::*;
-use crate::compat::{Rule, Rules};
 use crate::engine::check_decisions;
 use crate::record::{JournalEntry, Record, TrialEnd};
 use crate::search::LagRule;
@@ -19,7 +18,7 @@ fn spec(trials: u32, inputs: Inputs) -> Spec {
     spec.search.policy = PolicyKind::Auto { min_epochs: 1, cohort: 32 };
     (spec.search.sampler, spec.search.inputs) = (SamplerKind::Tpe, inputs);
     spec.search.adapt(LagRule::Fixed);
-    Rules::for_new(&spec).with(Rule::Promotion, false).store(&mut spec);
+    spec.derive_settings();
     spec
 }
 
@@ -88,15 +87,6 @@ fn curves_that_cross_late_reopen_the_first_rung() {
             play(spec(20, inputs), slots, |x, epoch| 1.0 + x * (7.0 - epoch) / 13.0);
         assert!(!replayed.missed_winner, "{inputs:?} on {slots} slots");
     }
-}
-
-#[test]
-fn one_slot_finishes_the_promoted_trials_before_it_starts_another_cohort() {
-    let losses: Vec<f64> = (1..=EPOCHS).map(|epoch| steady(0.0, epoch.into())).collect();
-    let curve = |_: &Config| losses.as_slice();
-    let replay =
-        Replay { spec: spec(240, NAMED), slots: 1, epochs: 100, unevenness: 1.0, curve: &curve };
-    assert_eq!(replay.run().trials, 32);
 }
 
 #[test]

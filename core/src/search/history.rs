@@ -1,9 +1,8 @@
 //! A sampler's view of earlier trials: their points and outcomes.
 
 use super::{INITIAL_DESIGN_SIZE, LinearModel};
-use crate::compat::{Rule, Rules};
 use crate::space::{Point, Space};
-use crate::spec::{Inputs, PolicyKind, Search};
+use crate::spec::{PolicyKind, Search};
 use crate::value::Config;
 
 /// Points and outcomes, in the order in which they were proposed.
@@ -13,8 +12,6 @@ pub struct History {
     outcomes: Vec<TrialOutcome>,
     /// The size of the initial design, if it is not the default.
     design: Option<usize>,
-    /// `None` outside a study, where all rules hold.
-    rules: Option<Rules>,
     /// See [`Search::guess`].
     pub(super) guess: Option<Config>,
     /// TPE compares the best values of all trials, however long they have trained.
@@ -62,17 +59,10 @@ impl History {
     pub(crate) fn of(search: &Search) -> Self {
         Self {
             design: Some(search.design()),
-            rules: Some(Rules::of_search(search)),
-            pools_fidelities: Rules::of_search(search).has(Rule::ParallelSearch)
-                && matches!(search.policy, PolicyKind::Auto { .. })
-                && (search.inputs == Inputs::Arrived || search.promotion.is_some()),
+            pools_fidelities: matches!(search.policy, PolicyKind::Auto { .. }),
             guess: search.guess.clone(),
             ..Self::new()
         }
-    }
-
-    pub(super) fn follows(&self, rule: Rule) -> bool {
-        self.rules.is_none_or(|rules| rules.has(rule))
     }
 
     /// Whether the next trial belongs to the initial design.

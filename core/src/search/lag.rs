@@ -17,8 +17,7 @@ const BUDGET_DIVISOR: u32 = 16;
 /// A growing lag is at least the trial's number divided by this.
 const TRIAL_DIVISOR: u32 = 8;
 
-/// How an adaptive sampler is fed. Studies without it keep the fixed lag and the Gaussian process of
-/// the releases before it.
+/// How an adaptive sampler is fed. Without it, the lag is fixed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Adaptation {
     /// The size of the initial design: space-filling trials, which wait for nothing.
@@ -97,7 +96,7 @@ impl Search {
 
     /// How many of the latest trials the proposal of `trial` does not wait for; `None` if it waits for
     /// none.
-    pub fn lag_at(&self, trial: u32) -> Option<u32> {
+    pub(crate) fn lag_at(&self, trial: u32) -> Option<u32> {
         match (self.inputs, self.lag_rule()) {
             _ if !self.sampler.learns() => None,
             (Inputs::Arrived, _) => None,
@@ -107,7 +106,7 @@ impl Search {
     }
 
     /// How many of the first trials the proposal of `trial` depends on.
-    pub fn visible_trials(&self, trial: u32) -> u32 {
+    pub(crate) fn visible_trials(&self, trial: u32) -> u32 {
         let designed = self.design().saturating_sub(self.trusted_known().len()) as u32;
         let lagged = trial.saturating_sub(self.lag_at(trial).unwrap_or(0));
         match self.lag_rule() {

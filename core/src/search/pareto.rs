@@ -43,7 +43,7 @@ pub fn fronts(costs: &[Vec<f64>], violations: &[f64], enough: usize) -> Vec<Vec<
 }
 
 /// Whether `a` is nowhere worse than `b`, and somewhere better.
-pub fn dominates(a: &[f64], b: &[f64]) -> bool {
+pub(crate) fn dominates(a: &[f64], b: &[f64]) -> bool {
     a.iter().zip(b).all(|(a, b)| a <= b) && a.iter().zip(b).any(|(a, b)| a < b)
 }
 
@@ -51,7 +51,7 @@ pub fn dominates(a: &[f64], b: &[f64]) -> bool {
 /// summed over the objectives; infinite at the ends (Deb et al., "A fast and elitist multiobjective
 /// genetic
 /// algorithm: NSGA-II", 2002, section III-B).
-pub fn crowding(costs: &[Vec<f64>]) -> Vec<f64> {
+pub(crate) fn crowding(costs: &[Vec<f64>]) -> Vec<f64> {
     let mut distances = vec![0.0; costs.len()];
     for objective in 0..costs.first().map_or(0, Vec::len) {
         let cost = |index: usize| costs[index][objective];
@@ -84,7 +84,7 @@ pub fn hypervolume(costs: &[Vec<f64>], reference: &[f64]) -> f64 {
 }
 
 /// Each result's exclusive hypervolume contribution.
-pub fn contributions(costs: &[Vec<f64>], reference: &[f64]) -> Vec<f64> {
+pub(crate) fn contributions(costs: &[Vec<f64>], reference: &[f64]) -> Vec<f64> {
     let whole = hypervolume(costs, reference);
     let without = |index: usize| {
         let others = [&costs[..index], &costs[index + 1..]].concat();

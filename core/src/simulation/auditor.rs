@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 impl World {
     /// Checks that a leader's command is valid according to the leader's own knowledge.
     pub(super) fn audit_command(&mut self, term: Term, command: &LeaderCommand) {
-        let LeaderCommand::Send(to, Message::Order(_, order)) = command else { return };
+        let LeaderCommand::Send(to, Message::FromLeader(_, order)) = command else { return };
         self.observe_command(term, to, order);
         let Some(process) = self.leaders.get(&term) else { return };
         let coordinator = process.leader.coordinator();
@@ -25,7 +25,8 @@ impl World {
             | LeaderMessage::Leave => None,
             LeaderMessage::Shorten(study, attempt) => {
                 let is_allowed = |it: &StudyPlan| {
-                    it.preemptible.is_some() || self.scenario.housekeeping.preempts_all
+                    it.preemptible.is_some()
+                        || self.scenario.studies.iter().any(|other| other.preempts_all)
                 };
                 let plan = self.plan_of(*study).filter(|it| it.program.is_some());
                 plan.is_some_and(|it| it.snapshots == 0 || !is_allowed(it))

@@ -96,7 +96,7 @@ impl BootstrapMachine {
     fn status(&self) -> ClusterStatus {
         match (self.member, self.journal) {
             (Some(cluster), _) => ClusterStatus::Member(cluster),
-            (None, Some(cluster)) => ClusterStatus::Founding(cluster),
+            (None, Some(cluster)) => ClusterStatus::Bootstrapping(cluster),
             (None, None) => ClusterStatus::None { backs: self.bootstrap.backs() },
         }
     }
@@ -253,7 +253,9 @@ impl BootstrapSimulation {
         }
         match status {
             ClusterStatus::None { .. } => self.poll_bootstrap(machine_index),
-            ClusterStatus::Founding(cluster) => self.continue_bootstrap(machine_index, cluster),
+            ClusterStatus::Bootstrapping(cluster) => {
+                self.continue_bootstrap(machine_index, cluster)
+            }
             ClusterStatus::Member(_) => {}
         }
     }

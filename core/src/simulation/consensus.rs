@@ -107,7 +107,7 @@ impl World {
         self.schedule(ELECTION_CHECK_MILLIS, SimulationEvent::LeadershipChecked);
         self.remove_deposed_leaders();
         let leads = |leader: &&LeaderProcess| {
-            self.machines[leader.machine].boot == leader.incarnation
+            self.machines[leader.machine].incarnation_number == leader.incarnation
                 && self.has_majority(leader.machine)
         };
         if let Some(machine_index) = self.leader().filter(leads).map(|leader| leader.machine) {

@@ -267,7 +267,9 @@ impl World {
         let others = self
             .machines
             .iter()
-            .filter(|other| other.index != machine_index && !other.gone && other.boot > 0)
+            .filter(|other| {
+                other.index != machine_index && !other.gone && other.incarnation_number > 0
+            })
             .filter(|other| other.slots > 0);
         let stays = others.count() < 2
             || self.is_last_of_zone(machine_index)

@@ -37,10 +37,10 @@ impl LeaderProcess {
         if world.scenario.maintenance.has_archive && machine_index == 0 {
             leader.archive_on(world.machines[machine_index].id);
         }
-        let boot = world.machines[machine_index].boot;
+        let incarnation_number = world.machines[machine_index].incarnation_number;
         Self {
             machine: machine_index,
-            incarnation: boot,
+            incarnation: incarnation_number,
             leader,
             batches: VecDeque::new(),
             wakes: None,
@@ -158,7 +158,9 @@ impl World {
     /// Tells the leaders that a process refuses connections.
     pub(super) fn report_process_exit(&mut self, incarnation: &Incarnation) {
         let machine = self.machines.iter().find(|machine| machine.has_name_of(incarnation));
-        let ended = machine.filter(|machine| !machine.is_up() && machine.boot == incarnation.boot);
+        let ended = machine.filter(|machine| {
+            !machine.is_up() && machine.incarnation_number == incarnation.incarnation_number
+        });
         let Some(id) = ended.map(|machine| machine.id) else { return };
         let terms: Vec<Term> = self.leaders.keys().copied().collect();
         for term in terms {

@@ -41,7 +41,7 @@ pub(super) struct Machine {
     pub(super) id: NodeId,
     /// The id of its next process, if its disk was lost.
     pub(super) next_id: Option<NodeId>,
-    pub(super) boot: u64,
+    pub(super) incarnation_number: u64,
     pub(super) slots: u32,
     /// The process, while it runs.
     pub(super) node: Option<Node>,
@@ -71,7 +71,7 @@ impl Machine {
             name: format!("machine{index}").into(),
             id: NodeId(index as u64 + 1),
             next_id: None,
-            boot: 0,
+            incarnation_number: 0,
             slots: spec.slots,
             node: None,
             gone: false,
@@ -88,7 +88,7 @@ impl Machine {
     }
 
     pub(super) fn incarnation(&self) -> Incarnation {
-        Incarnation { name: Arc::clone(&self.name), boot: self.boot }
+        Incarnation { name: Arc::clone(&self.name), incarnation_number: self.incarnation_number }
     }
 
     pub(super) fn has_name_of(&self, incarnation: &Incarnation) -> bool {
@@ -101,8 +101,8 @@ impl Machine {
     }
 
     /// Whether this incarnation is still running.
-    pub(super) fn runs_incarnation(&self, boot: u64) -> bool {
-        self.is_up() && self.boot == boot
+    pub(super) fn runs_incarnation(&self, incarnation_number: u64) -> bool {
+        self.is_up() && self.incarnation_number == incarnation_number
     }
 
     pub(super) fn is_draining(&self) -> bool {
@@ -120,17 +120,17 @@ impl Machine {
 
     /// A process starts.
     pub(super) fn start(&mut self, numerics: Digest) {
-        self.boot += 1;
+        self.incarnation_number += 1;
         self.id = self.next_id.take().unwrap_or(self.id);
         self.silent_since = None;
         let info = NodeProperties {
             node: self.id,
-            life: self.incarnation(),
+            incarnation: self.incarnation(),
             slots: self.slots,
             numerics,
             device: None,
             labels: [(ZONE.to_owned(), (self.index % 2).to_string())].into(),
-            blobs_a_letter: BLOBS_PER_MESSAGE,
+            blobs_per_message: BLOBS_PER_MESSAGE,
             capacity: Some(Capacity::new(2, 4, 1 << 30, None)),
         };
         self.node = Some(Node::new(info, self.interrupted_units.clone()));

@@ -81,7 +81,7 @@ impl World {
         let injects_faults = now.0 <= self.scenario.stormy_millis;
         let lost = !here && injects_faults && self.rng.bernoulli(self.scenario.losses);
         let down = self.link(a, b).down_until > now;
-        let known = self.machines[b].runs_incarnation(to.boot);
+        let known = self.machines[b].runs_incarnation(to.incarnation_number);
         if lost || (down && !here) || !known {
             self.stats.lost += 1;
             return;
@@ -119,7 +119,7 @@ impl World {
         let (Some(a), Some(b)) = (self.machine_index_of(from), self.machine_index_of(to)) else {
             return;
         };
-        if !self.machines[b].runs_incarnation(to.boot) {
+        if !self.machines[b].runs_incarnation(to.incarnation_number) {
             return;
         }
         if self.link(a, b).session != session {
@@ -127,19 +127,17 @@ impl World {
             return;
         }
         match message {
-            Message::Order(term, order) => {
+            Message::FromLeader(term, order) => {
                 self.send_to_node(b, NodeEvent::Ordered { from: from.clone(), term, order });
             }
             // The transport acknowledges heartbeats, as it does in the product.
-            Message::Beat(term, number) => {
-                self.send(to, from, Message::News(term, NodeMessage::Beat(number)));
+            Message::Heartbeat(term, number) => {
+                self.send(to, from, Message::FromNode(term, NodeMessage::Heartbeat(number)));
             }
-            Message::News(term, body) => {
-                if self
-                    .leaders
-                    .get(&term)
-                    .is_some_and(|process| process.machine == b && process.incarnation == to.boot)
-                {
+            Message::FromNode(term, body) => {
+                if self.leaders.get(&term).is_some_and(|process| {
+                    process.machine == b && process.incarnation == to.incarnation_number
+                }) {
                     self.with_leader(term, |leader, now| leader.receive(now, from, term, body));
                 }
             }

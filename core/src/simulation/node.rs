@@ -24,16 +24,16 @@ const BATCHES: u64 = 10;
 
 impl World {
     /// A process starts on a machine.
-    pub(super) fn boot(&mut self, machine_index: usize) {
+    pub(super) fn incarnation_number(&mut self, machine_index: usize) {
         let machine = &mut self.machines[machine_index];
         if machine.is_up() || machine.gone {
             return;
         }
         machine.start(self.scenario.unequal.class_of(machine_index));
-        let boot = machine.boot;
+        let incarnation_number = machine.incarnation_number;
         self.schedule(
             HEARTBEAT_MILLIS,
-            SimulationEvent::Heartbeat { machine: machine_index, boot },
+            SimulationEvent::Heartbeat { machine: machine_index, incarnation_number },
         );
     }
 
@@ -54,10 +54,10 @@ impl World {
     pub(super) fn send_to_incarnation(
         &mut self,
         machine_index: usize,
-        boot: u64,
+        incarnation_number: u64,
         event: NodeEvent,
     ) {
-        if self.machines[machine_index].runs_incarnation(boot) {
+        if self.machines[machine_index].runs_incarnation(incarnation_number) {
             self.send_to_node(machine_index, event);
         }
     }
@@ -103,7 +103,7 @@ impl World {
                 }
             }
             NodeCommand::List(term) => {
-                let boot = machine.boot;
+                let incarnation_number = machine.incarnation_number;
                 let blobs = machine.disk.list();
                 let free_bytes = if machine.full_until > self.now { 0 } else { FREE_BYTES };
                 let delay = self.rng.from(0..=30);
@@ -112,7 +112,7 @@ impl World {
                     delay,
                     SimulationEvent::DeliveredToNode {
                         machine: machine_index,
-                        boot,
+                        incarnation_number,
                         event: Box::new(listed),
                     },
                 );
@@ -156,12 +156,17 @@ impl World {
         let hangs = self.rng.bernoulli(hangs);
         let machine = &mut self.machines[machine_index];
         machine.jobs.insert(attempt.slot, Job { study, start, started_at, number, hangs, onward });
-        let boot = machine.boot;
+        let incarnation_number = machine.incarnation_number;
         if !hangs {
             let slot = attempt.slot;
             self.schedule(
                 millis,
-                SimulationEvent::Computed { machine: machine_index, boot, slot, number },
+                SimulationEvent::Computed {
+                    machine: machine_index,
+                    incarnation_number,
+                    slot,
+                    number,
+                },
             );
         }
     }
@@ -195,11 +200,11 @@ impl World {
     pub(super) fn finish_unit(
         &mut self,
         machine_index: usize,
-        boot: u64,
+        incarnation_number: u64,
         slot: SlotId,
         number: u64,
     ) {
-        if !self.machines[machine_index].runs_incarnation(boot) {
+        if !self.machines[machine_index].runs_incarnation(incarnation_number) {
             return;
         }
         let jobs = &mut self.machines[machine_index].jobs;
@@ -308,8 +313,8 @@ impl World {
         Ok(output)
     }
 
-    pub(super) fn heartbeat(&mut self, machine_index: usize, boot: u64) {
-        if !self.machines[machine_index].runs_incarnation(boot) {
+    pub(super) fn heartbeat(&mut self, machine_index: usize, incarnation_number: u64) {
+        if !self.machines[machine_index].runs_incarnation(incarnation_number) {
             return;
         }
         let now = self.now;
@@ -322,10 +327,10 @@ impl World {
             (*slot, if job.hangs { 0 } else { done })
         });
         let batches = batches.collect();
-        self.send_to_node(machine_index, NodeEvent::Beat(batches));
+        self.send_to_node(machine_index, NodeEvent::Heartbeat(batches));
         self.schedule(
             HEARTBEAT_MILLIS,
-            SimulationEvent::Heartbeat { machine: machine_index, boot },
+            SimulationEvent::Heartbeat { machine: machine_index, incarnation_number },
         );
     }
 

@@ -161,7 +161,7 @@ pub(super) fn describe_event(scheduled: &SimulationEvent) -> String {
 
 fn describe_message(message: &Message) -> String {
     match message {
-        Message::Order(term, LeaderMessage::Start { study, start, sources, .. }) => {
+        Message::FromLeader(term, LeaderMessage::Start { study, start, sources, .. }) => {
             let unit = start.attempt.unit;
             let fence = start.attempt.fence;
             format!(
@@ -169,30 +169,30 @@ fn describe_message(message: &Message) -> String {
                 start.attempt.slot
             )
         }
-        Message::Order(term, LeaderMessage::Copy { blob, sources, .. }) => {
+        Message::FromLeader(term, LeaderMessage::Copy { blob, sources, .. }) => {
             format!("{term}: copy {} from {sources:?}", short(blob))
         }
-        Message::Order(term, LeaderMessage::Release(blob, _)) => {
+        Message::FromLeader(term, LeaderMessage::Release(blob, _)) => {
             format!("{term}: release {}", short(blob))
         }
-        Message::Order(term, order) => format!("{term}: {order:?}"),
-        Message::Beat(term, number) => format!("{term}: beat {number}"),
-        Message::News(term, NodeMessage::Report { report, .. }) => {
+        Message::FromLeader(term, order) => format!("{term}: {order:?}"),
+        Message::Heartbeat(term, number) => format!("{term}: beat {number}"),
+        Message::FromNode(term, NodeMessage::Report { report, .. }) => {
             let node = report.node;
             let blobs = report.held.len();
             let told = report.told.len();
             format!("{term}: {node} reports {blobs} blobs, tells {told} things")
         }
-        Message::News(term, NodeMessage::Arrived { blob, .. }) => {
+        Message::FromNode(term, NodeMessage::Arrived { blob, .. }) => {
             format!("{term}: {} arrived", short(blob))
         }
-        Message::News(term, NodeMessage::Missed { blob, .. }) => {
+        Message::FromNode(term, NodeMessage::Missed { blob, .. }) => {
             format!("{term}: {} missed", short(blob))
         }
-        Message::News(term, NodeMessage::Told(study, event, _)) => {
+        Message::FromNode(term, NodeMessage::Event(study, event, _)) => {
             format!("{term}: {study} {}", describe_study_event(event))
         }
-        Message::News(term, body) => format!("{term}: {body:?}"),
+        Message::FromNode(term, body) => format!("{term}: {body:?}"),
     }
 }
 

@@ -70,13 +70,14 @@ impl Scenario {
     pub fn draw(seed: u64) -> Self {
         let mut scenario = Self::draw_without_sharing(seed);
         let mut random = Random::new(seed ^ 0x54a2_e000_0000_0006);
+        let preempts_all = random.bernoulli(0.3);
         scenario.housekeeping = Housekeeping {
-            preempts_all: random.bernoulli(0.3),
             clean_after_millis: random.bernoulli(0.3).then(|| random.pick(&[1, 5_000, 100_000])),
         };
         for study in scenario.studies.iter_mut() {
             study.preemptible =
                 random.pick(&[None, Some(Preemptible::Observed), Some(Preemptible::Stated)]);
+            study.preempts_all = preempts_all;
             study.selects_zone = random.bernoulli(0.15);
         }
         scenario
@@ -108,7 +109,7 @@ impl Scenario {
         scenario
     }
 
-    /// Like [`Scenario::draw`], without the features of formats 7 and 8, for regression seeds.
+    /// Like [`Scenario::draw`], without snapshots and visits, for regression seeds.
     #[doc(hidden)]
     pub fn draw_without_snapshots(seed: u64) -> Self {
         let mut scenario = Self::draw_without_auto(seed);
@@ -123,7 +124,7 @@ impl Scenario {
         scenario
     }
 
-    /// Like [`Scenario::draw`], without the features of format 6. Regression seeds depend on the order of
+    /// Like [`Scenario::draw`], without `auto` and steering. Regression seeds depend on the order of
     /// its draws.
     #[doc(hidden)]
     pub fn draw_without_auto(seed: u64) -> Self {

@@ -2,16 +2,13 @@
 
 use super::machine::ZONE;
 use crate::cluster::{DEFAULT_PRIORITY, PRIORITIES};
-use crate::compat::Rules;
 use crate::ids::{Digest, TrialId};
 use crate::program::{ProgramSpec, RESUMES, Resume};
 use crate::random::Random;
 use crate::record::{Blob, Creation, Manifest};
 use crate::resources::{Request, Selector};
 use crate::space::{Domain, Scale, Space};
-use crate::spec::{
-    Explore, Inputs, PartitionOrder, PolicyKind, Preemptible, Promotion, Scheduling, Spec,
-};
+use crate::spec::{Explore, Inputs, PartitionOrder, PolicyKind, Preemptible, Scheduling, Spec};
 
 /// A study that a simulated user will submit.
 #[derive(Debug, Clone, PartialEq)]
@@ -58,9 +55,9 @@ pub struct StudyPlan {
     pub steerings: u32,
     /// If its program resumes from its latest save: the most snapshots in an epoch.
     pub snapshots: u32,
-    /// If it has the search rules for many slots: the results that its decisions depend on.
+    /// The results that its decisions depend on, unless it has the default lag and no time budget.
     pub parallel: Option<Inputs>,
-    /// `auto` hands out legs. If true, its budget counts trainings instead of trials.
+    /// Set if `auto` has a lag of its own. If true, its budget counts trainings instead of trials.
     pub promotion: Option<bool>,
     /// Whether each pass over its partitions has a new order, where a new study's would.
     pub shuffles: bool,
@@ -68,6 +65,8 @@ pub struct StudyPlan {
     pub visits: bool,
     /// Whether its processes give up their slots.
     pub preemptible: Option<Preemptible>,
+    /// Whether it may preempt the studies that do not allow that.
+    pub preempts_all: bool,
     /// Whether it runs only on the machines with even numbers.
     pub selects_zone: bool,
 }
@@ -118,6 +117,7 @@ impl StudyPlan {
             shuffles: false,
             visits: false,
             preemptible: None,
+            preempts_all: false,
             selects_zone: false,
         }
     }
@@ -163,7 +163,7 @@ impl StudyPlan {
         }
     }
 
-    /// Gives most studies with a policy that waits the search rules for many slots.
+    /// Gives most studies with a policy that waits a time budget, and another order of results.
     pub(super) fn draw_parallel(&mut self, random: &mut Random) {
         if matches!(self.policy, PolicyKind::Auto { .. } | PolicyKind::Median { .. }) {
             self.parallel =
@@ -171,7 +171,7 @@ impl StudyPlan {
         }
     }
 
-    /// Gives most studies with `auto` and those rules the policy of a new study.
+    /// Gives most studies with `auto` and such an order their own lag and budget.
     pub(super) fn draw_promotion(&mut self, random: &mut Random) {
         if matches!(self.policy, PolicyKind::Auto { .. }) && self.parallel.is_some() {
             self.promotion = random.pick(&[None, Some(false), Some(true), Some(true)]);
@@ -234,12 +234,11 @@ impl StudyPlan {
             spec.models.0 = vec![[(RESUMES.to_owned(), Resume::LATEST.into())].into()];
         }
         if let Some(inputs) = self.parallel {
-            (spec.search.inputs, spec.search.is_parallel) = (inputs, Some(true));
+            spec.search.inputs = inputs;
             // It is never reached, but lets spare slots train ahead.
             spec.budget.wall_clock_seconds = Some(1 << 30);
         }
         if let Some(has_trainings) = self.promotion {
-            spec.search.promotion = Some(Promotion::default());
             if has_trainings {
                 spec.budget.trainings = spec.budget.trials.take();
             }
@@ -248,14 +247,19 @@ impl StudyPlan {
             }
         }
         if self.shuffles {
-            Rules::for_partitions(&spec, self.partitions).store(&mut spec);
+            spec.shuffle_partitions(self.partitions);
         }
+        spec.derive_settings();
         spec.trains_in_visits = (self.visits && self.program.is_none()).then_some(true);
         spec.keep = self.program.map(|_| 2);
         let selector =
             self.selects_zone.then(|| Selector([(ZONE.to_owned(), vec!["0".to_owned()])].into()));
-        let scheduling =
-            Scheduling { preemptible: self.preemptible, selector, ..Scheduling::default() };
+        let scheduling = Scheduling {
+            preemptible: self.preemptible,
+            preempts_all: self.preempts_all.then_some(true),
+            selector,
+            ..Scheduling::default()
+        };
         spec.scheduling = Some(scheduling).filter(|it| *it != Scheduling::default());
         let fingerprint = Digest::of(name.as_bytes());
         let validation = blob("validation");

@@ -26,7 +26,7 @@ pub(super) enum Waiter {
 /// A transfer in flight.
 #[derive(Debug, Clone)]
 pub(super) struct Transfer {
-    boot: u64,
+    incarnation_number: u64,
     sources: Vec<NodeId>,
     /// The number of attempts so far, over all sources.
     attempts: u32,
@@ -61,10 +61,10 @@ impl World {
         let left = self.transfer_millis.get(&blob).copied().unwrap_or(1);
         let left =
             left * (1 + self.scenario.unequal.congestion) + self.scenario.unequal.round_trip_millis;
-        let boot = self.machines[machine_index].boot;
+        let incarnation_number = self.machines[machine_index].incarnation_number;
         let waiting = vec![waiter];
         let transfer = Transfer {
-            boot,
+            incarnation_number,
             sources,
             attempts: 0,
             remaining_millis: left,
@@ -97,7 +97,7 @@ impl World {
                 let now = self.now;
                 let frozen_millis = self.machines[machine].frozen_until.millis_since(now);
                 delay += transfer.remaining_millis + frozen_millis.min(IDLE_MILLIS_MAX);
-                transfer.from = Some((machine, self.machines[machine].boot));
+                transfer.from = Some((machine, self.machines[machine].incarnation_number));
             }
             None => {
                 delay += self.rng.from(0..=300);
@@ -123,13 +123,14 @@ impl World {
     pub(super) fn finish_attempt(&mut self, machine_index: usize, blob: Digest) {
         let now = self.now;
         let Some(transfer) = self.transfers.get(&(machine_index, blob)) else { return };
-        if !self.machines[machine_index].runs_incarnation(transfer.boot) {
+        if !self.machines[machine_index].runs_incarnation(transfer.incarnation_number) {
             self.transfers.remove(&(machine_index, blob));
             return;
         }
-        let source_is_healthy = transfer.from.map(|(machine, boot)| {
+        let source_is_healthy = transfer.from.map(|(machine, incarnation_number)| {
             let source = &self.machines[machine];
-            let incarnations = source.runs_incarnation(boot) && !source.is_frozen(now);
+            let incarnations =
+                source.runs_incarnation(incarnation_number) && !source.is_frozen(now);
             incarnations && self.can_talk(machine_index, machine)
         });
         let outcome = match source_is_healthy {

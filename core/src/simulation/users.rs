@@ -175,7 +175,7 @@ impl World {
             };
             *self.users.steerings.entry(study).or_default() += 1;
             self.trace(|| format!("a user steers {trial} of {study}: {steering:?}"));
-            self.send_user_request(study, Event::SteeringWanted(trial, steering));
+            self.send_user_request(study, Event::SteeringRequested(trial, steering));
         }
     }
 

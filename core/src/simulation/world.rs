@@ -35,11 +35,11 @@ pub(super) enum SimulationEvent {
     /// The leaders learn that a process has exited.
     Gone(Incarnation),
     /// A node's heartbeat tick.
-    Heartbeat { machine: usize, boot: u64 },
+    Heartbeat { machine: usize, incarnation_number: u64 },
     /// A delayed event for a node.
-    DeliveredToNode { machine: usize, boot: u64, event: Box<NodeEvent> },
+    DeliveredToNode { machine: usize, incarnation_number: u64, event: Box<NodeEvent> },
     /// A trainer finishes a unit.
-    Computed { machine: usize, boot: u64, slot: SlotId, number: u64 },
+    Computed { machine: usize, incarnation_number: u64, slot: SlotId, number: u64 },
     /// A transfer attempt ends.
     TransferAttemptEnded { machine: usize, blob: Digest },
     /// A process starts.
@@ -270,17 +270,19 @@ impl World {
             }
             SimulationEvent::Woken(term, deadline) => self.wake(term, deadline),
             SimulationEvent::Gone(incarnation) => self.report_process_exit(&incarnation),
-            SimulationEvent::Heartbeat { machine, boot } => self.heartbeat(machine, boot),
-            SimulationEvent::DeliveredToNode { machine, boot, event } => {
-                self.send_to_incarnation(machine, boot, *event)
+            SimulationEvent::Heartbeat { machine, incarnation_number } => {
+                self.heartbeat(machine, incarnation_number)
             }
-            SimulationEvent::Computed { machine, boot, slot, number } => {
-                self.finish_unit(machine, boot, slot, number);
+            SimulationEvent::DeliveredToNode { machine, incarnation_number, event } => {
+                self.send_to_incarnation(machine, incarnation_number, *event)
+            }
+            SimulationEvent::Computed { machine, incarnation_number, slot, number } => {
+                self.finish_unit(machine, incarnation_number, slot, number);
             }
             SimulationEvent::TransferAttemptEnded { machine, blob } => {
                 self.finish_attempt(machine, blob)
             }
-            SimulationEvent::Booted(machine) => self.boot(machine),
+            SimulationEvent::Booted(machine) => self.incarnation_number(machine),
             SimulationEvent::Thawed { machine } => self.thaw(machine),
             SimulationEvent::SessionLost { a, b, until } => {
                 self.lose_session(a, b, until.millis_since(self.now));
@@ -306,13 +308,14 @@ impl World {
             );
         };
         match &**message {
-            Message::Order(_, LeaderMessage::Report)
-            | Message::Beat(..)
-            | Message::News(_, NodeMessage::Beat(_))
-            | Message::News(_, NodeMessage::Told(_, Event::UnitRunning(_), _)) => false,
-            Message::News(term, NodeMessage::Told(study, Event::UnitFinished(attempt, _), _)) => {
-                self.traced_results.insert((*term, *study, attempt.fence, attempt.slot))
-            }
+            Message::FromLeader(_, LeaderMessage::Report)
+            | Message::Heartbeat(..)
+            | Message::FromNode(_, NodeMessage::Heartbeat(_))
+            | Message::FromNode(_, NodeMessage::Event(_, Event::UnitRunning(_), _)) => false,
+            Message::FromNode(
+                term,
+                NodeMessage::Event(study, Event::UnitFinished(attempt, _), _),
+            ) => self.traced_results.insert((*term, *study, attempt.fence, attempt.slot)),
             _ => true,
         }
     }

@@ -31,7 +31,7 @@ pub const COHORT: RangeInclusive<u32> = 2..=100_000;
 /// The trials of a cohort of the `auto` policy, whose decisions take quadratic time in it.
 pub const AUTO_COHORT: RangeInclusive<u32> = 2..=256;
 /// Members of a population.
-pub const POPULATION: RangeInclusive<u32> = 2..=10_000;
+pub(crate) const POPULATION: RangeInclusive<u32> = 2..=10_000;
 /// The lag: how many of the newest trials a proposal ignores.
 pub const LAGS: RangeInclusive<u32> = 0..=1_000_000;
 /// Trials that repeat the top configurations.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The search: space, sampler, policy.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct Search {
     /// The searched parameters.
     #[n(0)]
@@ -39,49 +39,26 @@ pub struct Search {
     /// Results of earlier studies, for a warm start.
     #[n(8)]
     pub known: Vec<Known>,
-    /// `None` for samplers that are not adaptive, and for studies that predate it.
+    /// `None` for samplers that are not adaptive.
     #[n(9)]
-    #[serde(skip)]
     pub adaptation: Option<Adaptation>,
-    /// Policies compare all objectives. `None` for studies that predate it, which compare the first.
-    #[n(10)]
-    #[serde(skip)]
-    pub prunes_by_front: Option<bool>,
-    /// The user's best guess for some of the parameters. Format 6.
+    /// The user's best guess for some of the parameters.
     #[n(11)]
-    #[serde(skip)]
     pub guess: Option<Config>,
-    /// The GP maximises the expected hypervolume improvement of two objectives. `None` for studies
-    /// that predate it, which scalarise them. Format 6.
-    #[n(12)]
-    #[serde(skip)]
-    pub uses_hypervolume: Option<bool>,
-    /// The median rule compares a trial's best value so far with the others' values at its epoch, as
-    /// Optuna's does. `None` compares running means. Format 6.
-    #[n(13)]
-    #[serde(skip)]
-    pub prunes_by_best: Option<bool>,
-    /// The study has the search rules for many slots. Format 8.
-    #[n(14)]
-    #[serde(skip)]
-    pub is_parallel: Option<bool>,
-    /// See [`Rule::Promotion`](crate::compat::Rule::Promotion). Format 11, as are the rest.
+    /// The settings of `auto`; `None` for other policies.
     #[n(15)]
-    #[serde(skip)]
     pub promotion: Option<Promotion>,
     /// A model of the learning curves takes the place of TPE, and of the sampler that a dynamic space
     /// chooses, where it applies.
     #[n(16)]
-    #[serde(skip)]
     pub models_curves: Option<bool>,
-    /// For each earlier study, the indices of its results in `known`, best first. `None` takes all of
-    /// them for results of this study.
+    /// For each earlier study, the indices of its results in `known`, best first. `None` if the sampler
+    /// is not adaptive.
     #[n(17)]
-    #[serde(skip)]
     pub known_order: Option<Vec<Vec<u32>>>,
 }
 
-/// The settings of `auto` with [`Rule::Promotion`](crate::compat::Rule::Promotion).
+/// The settings of `auto` that users do not state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Promotion {
     /// The most bytes in the checkpoints of paused trials.
@@ -117,11 +94,7 @@ impl Search {
             first: Vec::new(),
             known: Vec::new(),
             adaptation: None,
-            prunes_by_front: None,
             guess: None,
-            uses_hypervolume: None,
-            prunes_by_best: None,
-            is_parallel: None,
             promotion: None,
             models_curves: None,
             known_order: None,
@@ -217,7 +190,7 @@ impl SamplerKind {
 }
 
 /// Which results the sampler's and policy's decisions depend on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Inputs {
     /// Deterministic: a set that is fixed in advance, so that timing has no effect. A proposal uses
     /// the results of all trials that were proposed more than `lag` before it.
@@ -233,7 +206,7 @@ pub enum Inputs {
 }
 
 /// A warm-start result from before the study.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Serialize, Encode, Decode)]
 pub struct Known {
     /// The configuration, restricted to the parameters of the space.
     #[n(0)]
@@ -276,7 +249,7 @@ impl Known {
 }
 
 /// The policies, with their settings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum PolicyKind {
     /// Every trial runs all its epochs.
     #[n(0)]
@@ -317,9 +290,8 @@ pub enum PolicyKind {
         #[n(2)]
         epochs: u32,
         /// The trials of the first round of the brackets, if the study was created with fewer than a
-        /// full round has. Format 6.
+        /// full round has.
         #[n(3)]
-        #[serde(skip)]
         trials: Option<u32>,
     },
     /// Asynchronous successive halving, stopping form: uses the results that have arrived.
@@ -347,13 +319,13 @@ pub enum PolicyKind {
         explore: Explore,
     },
     /// Successive halving that resumes paused trials where early ranks turn out not to predict
-    /// later ones. Format 6.
+    /// later ones.
     #[n(6)]
     Auto {
         /// The first rung, in epochs.
         #[n(0)]
         min_epochs: u32,
-        /// The number of trials that are compared with each other.
+        /// The most trials that are paused at once.
         #[n(1)]
         cohort: u32,
     },
@@ -368,7 +340,7 @@ impl PolicyKind {
     }
 
     /// Whether it prunes at rungs, so that trials' results differ in fidelity.
-    pub fn has_rungs(self) -> bool {
+    pub(crate) fn has_rungs(self) -> bool {
         self.pauses_trials() || matches!(self, Self::Asha { .. })
     }
 
@@ -379,7 +351,7 @@ impl PolicyKind {
 }
 
 /// How a successor in a population gets its hyperparameters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum Explore {
     /// PBT: randomly perturbed or resampled.
     #[n(0)]

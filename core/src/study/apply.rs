@@ -2,12 +2,12 @@
 
 use super::standings::Standings;
 use super::{LOSSES_MAX, Loss, Phase, Study};
-use crate::compat::Rule;
 use crate::ids::{Digest, Epoch, NodeId, Term, Timestamp, TrialId};
 use crate::policy::Population;
 use crate::record::{CallerSearch, Commit, Conclusion, Decision, JournalEntry, Origin, Record};
 use crate::search::{Adaptation, LagRule};
 use crate::spec::{Budget, SamplerKind};
+use crate::stored::Upgrade;
 use crate::trial::{Definition, Position, Trial};
 use crate::unit::{Failure, Unit, UnitStep};
 use crate::value::Config;
@@ -80,7 +80,7 @@ impl Study {
         self.apply_record(&entry.record)?;
         self.advance_clock(entry);
         if let Record::UnitCommitted(commit) = &entry.record
-            && self.rules.has(Rule::Visits)
+            && self.trains_in_visits()
         {
             self.slot_time.add(commit, entry.at, self.active_millis);
         }
@@ -172,10 +172,14 @@ impl Study {
             Record::TrialRetried { trial } => self.retry(*trial)?,
             Record::StudyRevised(revised) => {
                 self.revise(revised)?;
+                if revised.spec.converted {
+                    self.upgrade = Some(Upgrade::Pending);
+                }
                 self.resumes
                     .take_if(|_| revised.revision.as_ref().is_some_and(|it| it.changes_code));
             }
             Record::StudyCleaned => self.clean(),
+            Record::StudyUpgraded => self.upgrade = self.upgraded_from().map(Upgrade::From),
             Record::TrialRevised { trial, fence } => self.revise_trial(*trial, *fence)?,
             Record::SearchChanged(search) => self.change_search(search),
             Record::TrialAnnotated { trial, annotations } => {
@@ -269,7 +273,6 @@ impl Study {
         spec.search.sampler = caller.sampler.unwrap_or(SamplerKind::Tpe);
         let design = caller.startup_trials.max(1);
         spec.search.adaptation = Some(Adaptation { design, rule: LagRule::Fixed });
-        self.rules = self.rules.with(Rule::AdaptiveSampler, true);
         if let Some(dynamic) = spec.program.as_mut().and_then(|program| program.dynamic.as_mut()) {
             dynamic.chooses_sampler = caller.sampler.is_none();
         }
@@ -325,14 +328,13 @@ impl Study {
         if self.numerics.last() != Some(&numerics) {
             self.numerics.push(numerics);
             self.numerics_since.push(self.commits);
-            // Only its first class marks a migrated study, which kept the earlier checkpoint of a tie.
-            self.rules = self.rules.with(Rule::LossBreaksTies, !self.began_in_format_1());
+            self.upgrade = self.upgrade_in(numerics);
         }
         Ok(())
     }
 
     fn commit(&mut self, commit: &Commit) -> Result<(), Contradiction> {
-        let loss_breaks_ties = self.rules.has(Rule::LossBreaksTies);
+        let loss_breaks_ties = self.breaks_ties_by_loss();
         let id = commit.unit.trial;
         let trial = self.trial(id).ok_or(Contradiction::UnknownTrial(id))?;
         let onward = || self.onward_rejection(trial, commit.unit.step, &commit.output);

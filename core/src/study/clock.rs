@@ -9,7 +9,7 @@ const GAPS_MAX: usize = 16;
 
 impl Study {
     /// Running time at `now`.
-    pub fn active_millis_at(&self, now: Timestamp) -> u64 {
+    pub(crate) fn active_millis_at(&self, now: Timestamp) -> u64 {
         let since = self.clock.map_or(0, |last| now.millis_since(last));
         self.active_millis.saturating_add(since)
     }

@@ -103,7 +103,7 @@ impl Health {
     }
 
     /// Whether the node has finished a step of this kind, in this epoch or a later one.
-    pub fn has_done(&self, node: NodeId, unit: Unit) -> bool {
+    pub(crate) fn has_done(&self, node: NodeId, unit: Unit) -> bool {
         self.latest_epochs(unit.step).get(&node).is_some_and(|epoch| *epoch >= unit.epoch)
     }
 

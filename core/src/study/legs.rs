@@ -2,8 +2,8 @@
 
 use super::Study;
 use super::view::{CURVE_EPOCHS_MIN, View};
-use crate::compat::{Rule, Rules};
 use crate::ids::{Epoch, TrialId};
+use crate::policy::Auto;
 use crate::program::ProgramOutput;
 use crate::record::{Commit, Leg, TrialEnd};
 use crate::spec::{Inputs, Spec};
@@ -116,7 +116,7 @@ impl TrialLegs {
 impl Study {
     /// Whether `auto` hands out its training leg by leg.
     pub(crate) fn has_legs(&self) -> bool {
-        self.rules.has(Rule::Promotion)
+        Auto::of(self.creation.spec.search.policy).is_some()
     }
 
     /// How many slots its logical clock assumes; `None` in arrival order.
@@ -202,7 +202,6 @@ impl Study {
         let spec = &mut self.creation.spec;
         if let Some(search) = spec.search.without_curves() {
             spec.search = search;
-            self.rules = Rules::of(spec);
             self.legs = Legs::default();
         }
     }

@@ -18,7 +18,7 @@ const SAME_ERROR_MIN: usize = 8;
 
 impl Study {
     /// Whether its code seems to fail for every configuration, so that it proposes no more trials.
-    pub fn fails_always(&self) -> bool {
+    pub(crate) fn fails_always(&self) -> bool {
         self.fails_always
     }
 

@@ -186,15 +186,11 @@ impl Study {
         let policy = self.creation.spec.search.policy;
         let halving = match policy {
             PolicyKind::Asha { min_epochs, eta } => Some(Halving::of_cohorts(min_epochs, eta, 1)),
-            PolicyKind::Auto { .. } if self.has_legs() => {
+            PolicyKind::Auto { .. } => {
                 // Its rungs widen once later results show how well they predict.
                 let widened =
                     |(rung, share): (u32, f64)| (rung, share.max(share.midpoint(AUTO_SHARE_MAX)));
                 return expected_shares(self).into_iter().map(widened).collect();
-            }
-            PolicyKind::Auto { min_epochs, .. } => {
-                let compared = rungs(min_epochs, 2).filter(|rung| *rung <= length / 3 * 2);
-                return compared.map(|rung| (rung, 0.4)).collect();
             }
             PolicyKind::Median { grace_epochs, .. } => {
                 return rungs(grace_epochs, 2).zip(MEDIAN_SHARES).collect();

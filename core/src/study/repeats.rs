@@ -9,7 +9,7 @@ use crate::statistics::{deviation, mean, t_interval};
 use crate::trial::Trial;
 use std::collections::BTreeMap;
 
-/// The fewest further repeats that choose the winner anew. Fewer go on with the last round.
+/// The fewest further repeats that choose the winner again. Fewer go on with the last round.
 const NEW_ROUND_MIN: u32 = 8;
 
 /// The trials of one configuration.
@@ -74,8 +74,8 @@ impl Study {
         if planned == 0 {
             return 0;
         }
-        let room = self.trials_max().saturating_sub(self.trials.len() as u64);
-        room.min(planned.into()) as u32
+        let left = self.trials_max().saturating_sub(self.trials.len() as u64);
+        left.min(planned.into()) as u32
     }
 
     /// Starts a new round of repeats if the last is over, and `budget` has enough for another.

@@ -1,7 +1,6 @@
 //! Steering: a user stops, extends, clones or excludes one trial.
 
 use super::{Contradiction, Phase, Study};
-use crate::compat::{Rule, Rules};
 use crate::ids::{Digest, Epoch, TrialId};
 use crate::record::{Conclusion, Steering, TrialEnd};
 use crate::spec::{EPOCHS, PolicyKind};
@@ -47,7 +46,7 @@ impl Study {
 
     /// Whether a new process may continue from the files of a program that has exited.
     fn can_restart(&self, trial: &Trial) -> bool {
-        trial.resumable && Rules::of(&self.creation.spec).has(Rule::Snapshots)
+        trial.resumable && self.creation.spec.workload().keeps_slots()
     }
 
     fn extension_problem(&self, trial: &Trial, epochs: u32) -> Option<String> {
@@ -85,7 +84,7 @@ impl Study {
         if !can_load {
             return Some(
                 "cannot pass on its weights: that needs a built-in model, a class, or a function \
-                 with model.resumes = true; in studies from 0.5 on, also such a command"
+                 or command that resumes"
                     .to_owned(),
             );
         }

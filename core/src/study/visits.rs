@@ -1,7 +1,6 @@
 //! The order of a trial's remaining partitions, and which of them one unit may train on.
 
 use super::Study;
-use crate::compat::Rule;
 use crate::hop;
 use crate::ids::{Epoch, PartitionId, TrialId};
 use crate::record::{Commit, Manifest};
@@ -34,7 +33,7 @@ impl Study {
     }
 
     /// The partitions that a trial's epoch has left, in the order of its cycle.
-    pub fn rest_of_epoch(&self, trial: &Trial) -> Vec<PartitionId> {
+    pub(crate) fn rest_of_epoch(&self, trial: &Trial) -> Vec<PartitionId> {
         if let Some(shuffle) = &self.shuffle {
             return shuffle.order(trial.id, trial.epoch).skip(trial.visited.len()).collect();
         }
@@ -45,11 +44,16 @@ impl Study {
         due.filter(|partition| !visited.contains(partition)).collect()
     }
 
+    /// See [`Spec::trains_in_visits`](crate::spec::Spec::trains_in_visits).
+    pub(crate) fn trains_in_visits(&self) -> bool {
+        self.creation.spec.trains_in_visits.is_some()
+    }
+
     /// Where a trial that trains in visits goes on, if it has finished all but the validation of its epoch.
     pub(crate) fn first_of_next_epoch(&self, trial: &Trial) -> Option<PartitionId> {
         let (visits, next) = (self.visits_per_epoch(), Epoch(trial.epoch.0 + 1));
         let is_known =
-            self.rules().has(Rule::Visits) && self.creation.spec.order == PartitionOrder::Rotation;
+            self.trains_in_visits() && self.creation.spec.order == PartitionOrder::Rotation;
         if !is_known || !trial.is_at_boundary(visits) || next.0 > self.epochs_of(trial) {
             return None;
         }
@@ -114,7 +118,7 @@ impl Study {
         let trained: Option<BTreeSet<PartitionId>> = recorded.map(|it| it.partitions().collect());
         let is_due = |partition, _| trained.as_ref().is_none_or(|it| it.contains(&partition));
         let route = || Route { is_replay: recorded.is_some(), ..self.route(trial, first, is_due) };
-        self.rules().has(Rule::Visits).then(route)
+        self.trains_in_visits().then(route)
     }
 
     /// Why a unit cannot have trained on the further partitions of its output; `None` if it can.

@@ -34,7 +34,7 @@ impl Checkpoint {
 
     /// The epoch and number of visited partitions at which a trial resumes from it: mid-epoch, or
     /// at the start of the next epoch.
-    pub fn resumes_at(&self, partitions: u32) -> (Epoch, u32) {
+    pub(crate) fn resumes_at(&self, partitions: u32) -> (Epoch, u32) {
         if self.visited >= partitions {
             (Epoch(self.epoch.0 + 1), 0)
         } else {

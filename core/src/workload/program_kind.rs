@@ -16,7 +16,6 @@ const OTHERS: &str = "Any other hyperparameter, passed to your code.";
 
 /// The ways to hand user code to Wallaby.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ProgramKind {
     /// A shell command that prints its metrics.
     Command,
@@ -33,11 +32,10 @@ pub enum ProgramKind {
 }
 
 impl ProgramKind {
-    #[doc(hidden)]
     pub const ALL: [Self; 4] = [Self::Command, Self::Function, Self::Class, Self::Worker];
 
     /// The kind whose `model.family` is `name`.
-    pub fn of_family(name: &str) -> Option<Self> {
+    pub(crate) fn of_family(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.family() == name)
     }
 
@@ -67,7 +65,6 @@ impl ProgramKind {
 }
 
 // Internal to Wallaby, and not covered by its compatibility promise.
-#[doc(hidden)]
 impl ProgramKind {
     /// Whether it trains on the study's partitions, saves into a folder and validates by itself.
     pub fn hops_with_folder(self) -> bool {

@@ -3,7 +3,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use wallaby_core::compat::Rules;
 use wallaby_core::engine::check_decisions;
 use wallaby_core::program::{ProgramSpec, RESUMES};
 use wallaby_core::random::Random;
@@ -36,7 +35,7 @@ pub(super) fn spec(trainings: u32, epochs: u32, inputs: Inputs) -> Spec {
 }
 
 pub(super) fn with_rules(mut spec: Spec) -> Spec {
-    Rules::for_new(&spec).store(&mut spec);
+    spec.derive_settings();
     spec
 }
 

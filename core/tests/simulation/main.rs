@@ -40,6 +40,7 @@ fn fault_free(trials: u32, epochs: u32) -> Scenario {
         shuffles: false,
         visits: false,
         preemptible: None,
+        preempts_all: false,
         selects_zone: false,
         repeats: None,
         partitions_per_epoch: None,

@@ -7,7 +7,6 @@ use wallaby_core::ids::Digest;
 
 /// A failed blob store operation.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum BlobError {
     /// The blob is not on this node.
     #[error("blob {digest} is not in the store")]

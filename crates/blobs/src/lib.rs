@@ -76,7 +76,7 @@ pub trait Evictable: std::fmt::Debug + Send + Sync {
     fn evict(&self) -> bool;
 
     /// Frees the space for a write. With `spares_save`, a trial must still be able to save after it.
-    fn make_room(&self, bytes: u64, spares_save: bool);
+    fn evict_for(&self, bytes: u64, spares_save: bool);
 }
 
 impl BlobStore {
@@ -161,7 +161,7 @@ impl BlobStore {
         // Stamp before writing, so that an earlier removal command cannot delete the new blob.
         self.stamps().renew(digest);
         if !self.files.holds(&digest, bytes)? {
-            self.make_room(bytes.len() as u64, false);
+            self.evict_for(bytes.len() as u64, false);
             let written = self.files.write(&digest, bytes, durable);
             if matches!(written, Err(BlobError::Full { .. })) && self.reclaim_space()? {
                 self.files.write(&digest, bytes, durable)?;
@@ -279,7 +279,10 @@ impl BlobStore {
     ///
     /// # Errors
     /// `Busy` if another writer is active, `Full` or `Storage`.
-    pub fn resumable_writer(self: &Arc<Self>, digest: Digest) -> Result<BlobWriter, BlobError> {
+    pub(crate) fn resumable_writer(
+        self: &Arc<Self>,
+        digest: Digest,
+    ) -> Result<BlobWriter, BlobError> {
         BlobWriter::resume(Arc::clone(self), digest)
     }
 
@@ -337,8 +340,8 @@ impl BlobStore {
     }
 
     /// Evicts before a write, because a full disk would also fail a trial's save or the journal.
-    fn make_room(&self, bytes: u64, spares_save: bool) {
-        self.neighbour.as_ref().inspect(|cache| cache.make_room(bytes, spares_save));
+    fn evict_for(&self, bytes: u64, spares_save: bool) {
+        self.neighbour.as_ref().inspect(|cache| cache.evict_for(bytes, spares_save));
     }
 
     /// Frees space on a full disk by removing abandoned partial blobs, cached chunks and corrupt
@@ -404,7 +407,7 @@ impl BlobStore {
     }
 
     /// The bytes that new blobs could take, after evicting from the neighbour.
-    pub fn room(&self) -> u64 {
+    pub fn free_bytes(&self) -> u64 {
         self.free_space().saturating_add(self.neighbour.as_ref().map_or(0, |cache| cache.bytes()))
     }
 

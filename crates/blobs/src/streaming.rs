@@ -83,7 +83,7 @@ impl BlobStore {
     pub(super) fn store_chunk(&self, data: &[u8], durable: bool) -> Result<Pins, BlobError> {
         let digest = Digest::of(data);
         let pin = Pins::new(&self.chunks, vec![Chunk { digest, bytes: data.len() as u64 }]);
-        self.make_room((WRITES_MAX * data.len()) as u64, true);
+        self.evict_for((WRITES_MAX * data.len()) as u64, true);
         match self.chunks.write(&digest, data) {
             Err(BlobError::Full { .. }) => {
                 // Another write may have reclaimed the space already.
@@ -150,7 +150,7 @@ impl BlobStore {
         let (reader, bytes) = self.reader(digest, 0)?;
         // The target may be on this disk. Callers that write no file name the store itself.
         if path != self.folder() {
-            self.make_room(bytes, false);
+            self.evict_for(bytes, false);
         }
         self.noting_loss(digest, self.verify(digest, reader, target, path))
     }

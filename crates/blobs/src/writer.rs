@@ -104,7 +104,7 @@ impl BlobWriter {
     /// # Errors
     /// `Full` or `Storage`; the partial file is then removed, and every further call fails.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), BlobError> {
-        self.store.make_room(bytes.len() as u64, true);
+        self.store.evict_for(bytes.len() as u64, true);
         let written = self.open_file().and_then(|mut file| file.write_all(bytes));
         written.map_err(|error| self.abort(error))?;
         self.absorb(bytes);

@@ -9,7 +9,6 @@ use wallaby_core::ids::{NodeId, Seq, Term};
 
 /// A failed journal operation.
 #[derive(Debug, Clone, Error)]
-#[non_exhaustive]
 pub enum JournalError {
     /// Stored bytes differ from what was written, and must not be used.
     #[error("journal {place} {} is corrupt: {found}", path.display())]

@@ -144,8 +144,9 @@ impl Liveness {
     async fn send_heartbeat(self, peer: NodeId, vote: Vote) {
         let round_trip_millis = self.state().pace.round_trip(peer, self.now());
         self.state().peers.entry(peer).or_default().unanswered += 1;
-        let response =
-            self.request(peer, Call::Beat, encode(&Heartbeat { vote, round_trip_millis })).await;
+        let response = self
+            .request(peer, Call::Heartbeat, encode(&Heartbeat { vote, round_trip_millis }))
+            .await;
         let mut state = self.state();
         let entry = state.peers.entry(peer).or_default();
         entry.unanswered -= 1;

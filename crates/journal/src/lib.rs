@@ -153,7 +153,8 @@ impl Journal {
     }
 
     /// Whether the journal has voters yet, as far as this member knows.
-    pub fn is_bootstrapped(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_bootstrapped(&self) -> bool {
         !self.member.current_leadership().voters.is_empty()
     }
 

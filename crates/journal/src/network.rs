@@ -156,7 +156,7 @@ impl Peer {
 
     fn timed_out(&self, call: Call, timeout: Duration) -> Timeout<Types> {
         let action = match call {
-            Call::Append | Call::Beat => RPCTypes::AppendEntries,
+            Call::Append | Call::Heartbeat => RPCTypes::AppendEntries,
             Call::Vote | Call::PreVote | Call::Abdicate => RPCTypes::Vote,
             Call::Snapshot => RPCTypes::InstallSnapshot,
         };

@@ -42,7 +42,7 @@ impl Member {
                 succeeded.map_err(|error| self.stopped(&error))?;
                 Ok(Vec::new())
             }
-            Call::Beat => Ok(encode(&self.pulse.receive(&self.raft, &self.decode(body)?))),
+            Call::Heartbeat => Ok(encode(&self.pulse.receive(&self.raft, &self.decode(body)?))),
             Call::Snapshot => {
                 self.receive_snapshot_piece(self.decode(body)?).await.map(|taken| encode(&taken))
             }

@@ -77,7 +77,7 @@ async fn run(members: &Members, clients: &Clients, faults: &mut Faults) -> Resul
     }
     faults.repair_all().await;
     await_commit(clients, faults).await?;
-    check_returning_follower_deposes_nobody(members, faults).await?;
+    check_returning_follower_deposes_no_leader(members, faults).await?;
     check_convergence(members, clients).await
 }
 
@@ -119,7 +119,7 @@ async fn await_settled_leader(members: &Members) -> Result<NodeId, String> {
 }
 
 /// Pre-Vote: a follower that was cut off does not start a term when it is back.
-async fn check_returning_follower_deposes_nobody(
+async fn check_returning_follower_deposes_no_leader(
     members: &Members,
     faults: &mut Faults,
 ) -> Result<(), String> {

@@ -167,7 +167,7 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok((progress.last, progress.membership))
     }
 
-    /// Responds only after the transaction, so that whoever was answered can read the records.
+    /// Responds only after the transaction, so that the caller can read the records.
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,

@@ -24,13 +24,13 @@ pub enum Call {
     /// A piece of a snapshot, for a member that is behind the start of the log.
     Snapshot,
     /// An out-of-band heartbeat, answered without waiting for the log.
-    Beat,
+    Heartbeat,
 }
 
 impl Call {
     /// All users, by name.
     pub const ALL: [Self; 6] =
-        [Self::Append, Self::Vote, Self::PreVote, Self::Abdicate, Self::Snapshot, Self::Beat];
+        [Self::Append, Self::Vote, Self::PreVote, Self::Abdicate, Self::Snapshot, Self::Heartbeat];
 }
 
 /// Sends RPCs to the other members of a journal. The receiver passes the body to

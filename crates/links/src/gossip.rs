@@ -33,9 +33,9 @@ use self::worker::{Setup, Shared, WorkerCommand};
 
 /// The maximum length of a value. A 64 kB value would silently block all later updates from its
 /// node. With this limit and [`VALUES_MAX`], a node's whole state fits into one datagram.
-pub const VALUE_BYTES_MAX: usize = 1000;
+pub(crate) const VALUE_BYTES_MAX: usize = 1000;
 /// The maximum length of a key.
-pub const KEY_BYTES_MAX: usize = 100;
+pub(crate) const KEY_BYTES_MAX: usize = 100;
 /// How many values a node may have, its address included.
 pub const VALUES_MAX: usize = 48;
 /// How many node ids fit into one value, separated by commas.
@@ -51,7 +51,7 @@ pub struct GossipArgs {
     /// The node's name, unique in the cluster.
     pub name: String,
     /// The incarnation number: the process's start time, in nanoseconds since the epoch.
-    pub boot: u64,
+    pub incarnation_number: u64,
     /// The UDP address to listen on. Port 0 picks a free one.
     pub listen: SocketAddr,
     /// How others reach this node, `host:port`. Port 0 stands for the port listened on.
@@ -101,7 +101,7 @@ pub struct Member {
     /// The node's name.
     pub name: String,
     /// The incarnation number: its process's start time, in nanoseconds since the epoch.
-    pub boot: u64,
+    pub incarnation_number: u64,
     /// How to reach it, `host:port`.
     pub address: String,
     /// The key-value pairs that it gossips.
@@ -130,20 +130,20 @@ pub enum MembershipChange {
     Suspected {
         name: String,
         /// Its incarnation number.
-        boot: u64,
+        incarnation_number: u64,
     },
     /// It was suspected, and its heartbeats have resumed.
     Trusted {
         name: String,
         /// Its incarnation number.
-        boot: u64,
+        incarnation_number: u64,
     },
     /// It announced that it is leaving, was silent for too long, or was replaced by a newer
     /// incarnation.
     Left {
         name: String,
         /// Its incarnation number.
-        boot: u64,
+        incarnation_number: u64,
     },
     /// Another member has this node's name: a different node, or an earlier incarnation of this
     /// one.

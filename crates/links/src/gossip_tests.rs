@@ -19,7 +19,7 @@ fn args(name: &str, seeds: &[SocketAddr]) -> GossipArgs {
     static BOOT: AtomicU64 = AtomicU64::new(1_000);
     GossipArgs {
         name: name.to_owned(),
-        boot: BOOT.fetch_add(1, Ordering::Relaxed),
+        incarnation_number: BOOT.fetch_add(1, Ordering::Relaxed),
         listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         advertise: "127.0.0.1:0".to_owned(),
         seeds: seeds.iter().map(ToString::to_string).collect(),
@@ -185,12 +185,13 @@ async fn new_incarnation_replaces_the_old_at_once() {
     let started = Instant::now();
     let seen = changes_until(&mut changes, "the new b joins", has_joined("b")).await;
     println!("the new incarnation joined after {:?}", started.elapsed());
-    let Some([MembershipChange::Left { boot: old, .. }, MembershipChange::Joined(new)]) =
-        seen.last_chunk()
+    let Some(
+        [MembershipChange::Left { incarnation_number: old, .. }, MembershipChange::Joined(new)],
+    ) = seen.last_chunk()
     else {
         panic!("not left and joined: {seen:#?}");
     };
-    assert!(new.boot > *old);
+    assert!(new.incarnation_number > *old);
     assert_eq!(new.address, again.local_address().to_string());
     wait_until("the new b knows a", || is_alive(&again, "a")).await;
 }

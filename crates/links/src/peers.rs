@@ -29,7 +29,7 @@ use dial::Connector;
 use monitored_body::{MonitoredBody, UploadProgress};
 
 /// The maximum size of a response to [`Peers::request`].
-pub const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How much of an error response is read for its message and, below, for how long.
 const ERROR_BODY_BYTES_MAX: usize = 64 * 1024;
 const ERROR_BODY_TIMEOUT: Duration = Duration::from_secs(2);

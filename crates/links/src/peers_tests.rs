@@ -1,6 +1,6 @@
 //! Tests the client over real sockets, against servers that restart, misbehave and hang.
 
-use crate::port::{PROTOCOL, PROTOCOL_HEADER};
+use crate::protocol::OLDEST_HEADER;
 use axum::Router;
 use axum::body::Body as AxumBody;
 use axum::http::HeaderMap as Headers;
@@ -82,7 +82,7 @@ async fn response_is_read_completely() {
         peers.request(&address, Method::POST, "/echo?x=1", body.clone(), TEST_TIMEOUT).await;
     let response = response.unwrap();
     assert_eq!((response.status, response.body), (StatusCode::OK, body));
-    assert_eq!(response.headers.get(PROTOCOL_HEADER).unwrap(), PROTOCOL);
+    assert_eq!(response.headers.get(OLDEST_HEADER).unwrap(), "14");
 }
 
 #[tokio::test]

@@ -24,10 +24,6 @@ use crate::tls::{ALPN_ACTORS, ALPN_HTTP, Identity};
 use handshakes::{Handshake, Handshakes};
 use rejections::{ConnectionRejection, RejectionLog};
 
-/// The oldest protocol version of this build; see [`crate::protocol`].
-pub const PROTOCOL: &str = "1";
-/// The header that carries it.
-pub const PROTOCOL_HEADER: &str = crate::protocol::OLDEST_HEADER;
 /// How large the body of a request may be, in bytes, unless a route says otherwise
 /// (`axum::extract::DefaultBodyLimit`).
 pub const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;

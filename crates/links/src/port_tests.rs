@@ -224,7 +224,7 @@ async fn oversized_body_is_rejected() {
     assert_eq!(response.await.unwrap().body, fits);
     let mut stream = node.dial().await;
     let head = format!(
-        "POST /echo HTTP/1.1\r\nhost: x\r\n{PROTOCOL_HEADER}: {PROTOCOL}\r\n\
+        "POST /echo HTTP/1.1\r\nhost: x\r\nwallaby-protocol: 14\r\n\
          content-length: {}\r\n\r\n",
         BODY_BYTES_MAX + 1
     );
@@ -248,9 +248,8 @@ async fn another_protocol_is_answered_with_both_versions() {
             stream.write_all(head.as_bytes()).await.unwrap();
             let response = read_until_closed(&mut stream).await;
             assert!(response.starts_with("HTTP/1.1 426"), "{response}");
-            assert!(response.contains("\r\nwallaby-protocol: 1\r\n"), "{response}");
-            let message =
-                format!("the request uses {announced}, this node uses protocol {PROTOCOL}");
+            assert!(response.contains("\r\nwallaby-protocol: 14\r\n"), "{response}");
+            let message = format!("the request uses {announced}, this node uses protocol 14");
             assert!(response.contains(&message), "{response}");
         }
     }
@@ -267,7 +266,7 @@ async fn a_head_that_does_not_end_is_cut_off() {
     assert_eq!(read_until_closed(&mut half).await, "");
     // The same after a request that was answered.
     let mut again = node.dial().await;
-    let whole = b"GET /hello HTTP/1.1\r\nhost: x\r\nwallaby-protocol: 1\r\n\r\n";
+    let whole = b"GET /hello HTTP/1.1\r\nhost: x\r\nwallaby-protocol: 14\r\n\r\n";
     again.write_all(whole).await.unwrap();
     let mut response = Vec::new();
     while !response.ends_with(b"hello") {
@@ -281,7 +280,7 @@ async fn a_head_that_does_not_end_is_cut_off() {
 async fn connections_beyond_the_bound_are_closed() {
     let node = Node::new(Limits { connections: 1, ..LIMITS });
     let mut first = node.dial().await;
-    let request = b"GET /hello HTTP/1.1\r\nhost: x\r\nwallaby-protocol: 1\r\n\r\n";
+    let request = b"GET /hello HTTP/1.1\r\nhost: x\r\nwallaby-protocol: 14\r\n\r\n";
     first.write_all(request).await.unwrap();
     first.read_u8().await.unwrap();
     let mut second = node.dial().await;

@@ -1,16 +1,16 @@
 //! The protocol versions that a node or client speaks, and how two peers agree on one.
 //!
-//! `Feature` in `wallaby_core` lists what each version adds. Peers announce a range and use the newest
-//! version that both speak, so a cluster can be upgraded one node at a time.
+//! A release speaks its own version and that of the release before. Peers announce a range and use the
+//! newest version that both speak, so a cluster can be upgraded one node at a time.
 
 use http::HeaderMap;
 use std::fmt;
 use std::sync::LazyLock;
 
-/// The header with the oldest version of the sender. Peers of protocol 1 read nothing else.
+/// The header with the oldest version of the sender.
 pub const OLDEST_HEADER: &str = "wallaby-protocol";
 /// The header with its newest version; defaults to the oldest.
-pub const NEWEST_HEADER: &str = "wallaby-protocol-newest";
+pub(crate) const NEWEST_HEADER: &str = "wallaby-protocol-newest";
 
 /// `OLDEST-NEWEST`: makes a process stand in for another release in tests.
 const OVERRIDE: &str = "WALLABY_PROTOCOLS";
@@ -26,7 +26,7 @@ pub struct Protocols {
 
 impl Protocols {
     /// What this build implements.
-    pub const SUPPORTED: Self = Self { oldest: 1, newest: 14 };
+    pub const SUPPORTED: Self = Self { oldest: 14, newest: 15 };
 
     /// What this process announces.
     pub fn own() -> Self {
@@ -83,8 +83,9 @@ mod tests {
     #[test]
     fn peers_agree_on_the_newest_common_version() {
         let agreed = |oldest, newest| Protocols::SUPPORTED.agree(Protocols::parse(oldest, newest)?);
-        assert_eq!(agreed(Some("1"), None), Some(1));
-        assert_eq!(agreed(Some("1"), Some("2")), Some(2));
+        assert_eq!(agreed(Some("14"), None), Some(14));
+        assert_eq!(agreed(Some("1"), Some("14")), Some(14));
+        assert_eq!(agreed(Some("1"), Some("13")), None);
         assert_eq!(agreed(Some("2"), Some("99")), Some(Protocols::SUPPORTED.newest));
         assert_eq!(agreed(Some("98"), Some("99")), None);
         assert_eq!(agreed(Some("2"), Some("1")), None);

@@ -205,7 +205,7 @@ fn only_buckets_and_folders_are_locations() {
 }
 
 #[test]
-fn another_node_uploads_only_the_pieces_that_nobody_else_does() {
+fn another_node_uploads_only_the_pieces_that_no_other_node_does() {
     let site = Site::new();
     let (mut mirror, (store, digests)) = (site.claim("a", 1).unwrap(), site.checkpoints());
     let pin = |at: usize| PinnedBlob::open(&store, digests[at]).unwrap();

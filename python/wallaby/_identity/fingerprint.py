@@ -70,10 +70,6 @@ class Fingerprint(abc.ABC):
         """Whether the user has defined the class."""
 
     @abc.abstractmethod
-    def on_object(self) -> None:
-        """An object other than plain data, an array or code was reached."""
-
-    @abc.abstractmethod
     def on_uncompared(self, kind: str) -> None:
         """An object of this class could not be hashed."""
 
@@ -123,8 +119,6 @@ class Fingerprint(abc.ABC):
         names = class_names(value)
         if _is_irrelevant(value, names) and not self.is_project_class(kind):
             return []
-        if not hasattr(kind, "__array__"):
-            self.on_object()
         if names & _EXTERNAL:
             self.on_uncompared(_class_name(kind))
             return [kind, getattr(value, "url", None) if "sqlalchemy.Engine" in names else None]

@@ -53,7 +53,6 @@ class Identity(Fingerprint):
         parts: Hashes. If one differs, the callable is another.
         watched: Hashes of what an unchanged script may not reproduce: weights, random state, data files.
         uncompared: What has no hash.
-        object_labels: The parts that contain objects other than plain data, arrays and code.
         function_names: The names of the project's functions that were reached.
         function_code: Their bytecode, by file.
         class_files: The files of the project's classes that were reached.
@@ -65,7 +64,6 @@ class Identity(Fingerprint):
         self.parts: dict[str, str] = {}
         self.watched: dict[str, str] = {}
         self.uncompared: set[str] = set()
-        self.object_labels: set[str] = set()
         self.function_names: set[str] = set()
         self.function_code: dict[str, list[types.CodeType]] = collections.defaultdict(list)
         self.class_files: set[str] = set()
@@ -104,9 +102,6 @@ class Identity(Fingerprint):
 
     def is_project_class(self, kind: type) -> bool:
         return is_project_module(kind.__module__)
-
-    def on_object(self) -> None:
-        self.object_labels.add(self._label)
 
     def on_uncompared(self, kind: str) -> None:
         self.uncompared.add(f"{self._label} ({kind.removeprefix('builtins.')})")

@@ -9,7 +9,7 @@ use wallaby_links::tls::TlsError;
 
 /// Why a request to a cluster failed.
 #[derive(Debug, Error)]
-pub enum ClusterError {
+pub(crate) enum ClusterError {
     /// No cluster is configured.
     #[error(
         "no cluster is configured: expected --cluster PATH (also for `wallaby ui`) or the variable WALLABY_CLUSTER, the \
@@ -116,7 +116,7 @@ pub enum ClusterError {
     },
     /// Every replica of the blob is corrupt.
     #[error("every copy of blob {digest} is corrupt: those of {}", nodes.join(", "))]
-    BlobDamaged {
+    CorruptBlob {
         digest: String,
         /// The nodes that have the copies.
         nodes: Vec<String>,
@@ -136,7 +136,7 @@ impl ClusterError {
     }
 
     /// The exit code.
-    pub fn code(&self) -> Code {
+    pub(crate) fn code(&self) -> Code {
         match self {
             ClusterError::NotConfigured | ClusterError::Secret(_) => Code::Usage,
             ClusterError::NoAnswer { .. }
@@ -148,8 +148,8 @@ impl ClusterError {
             | ClusterError::OtherProtocol { .. } => Code::NotAdmitted,
             ClusterError::Refused { status: 400..=499, .. } => Code::Usage,
             ClusterError::NoBlob { .. }
-            | ClusterError::BlobDamaged { .. }
-            | ClusterError::Unreadable { .. } => Code::Damaged,
+            | ClusterError::CorruptBlob { .. }
+            | ClusterError::Unreadable { .. } => Code::Corrupt,
             ClusterError::Tls(_) | ClusterError::Refused { .. } | ClusterError::Garbled { .. } => {
                 Code::Unexpected
             }

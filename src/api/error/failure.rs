@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// An error's class, exit code and message.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct ErrorSummary {
+pub(crate) struct ErrorSummary {
     pub(crate) kind: ErrorClass,
     pub(crate) code: Code,
     pub(crate) message: String,
@@ -60,7 +60,7 @@ impl Error {
             }
             (_, Unreachable | TimedOut | StorageFull | NotAdmitted) => ErrorClass::Unavailable,
             (_, OutcomeUnknown) => ErrorClass::OutcomeUnknown,
-            (_, Done | Unexpected | Damaged | Interrupted) => ErrorClass::Internal,
+            (_, Done | Unexpected | Corrupt | Interrupted) => ErrorClass::Internal,
         }
     }
 }

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 
 /// The layout version that this build writes, and the newest that it reads.
-pub const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 
 /// Why a run folder cannot be used.
 #[derive(Debug, Error)]
-pub enum FolderError {
+pub(crate) enum FolderError {
     /// There is no run in it.
     #[error(
         "{path} is not a run folder: it has no run.json; `wallaby list` shows the runs there are",
@@ -43,7 +43,7 @@ pub enum FolderError {
     },
     /// `run.json` is corrupt.
     #[error("{path} is corrupt: {why}", path = path.display())]
-    Damaged { path: PathBuf, why: String },
+    Corrupt { path: PathBuf, why: String },
     /// A pending `extend`, `enqueue`, `pause` or `cancel` cannot be read.
     #[error(
         "{path}: cannot read this pending request ({why}); to drop it, delete the file",

@@ -91,7 +91,7 @@ pub(super) fn train(args: &TrainArgs, registry: &Registry) -> CommandResult {
         }
         return Ok(if check::run(&cases, &gpus, time) { Code::Done } else { Code::CheckFailed });
     }
-    let devices = Devices::open(args.device.0)?.tuned(true);
+    let devices = Devices::open(args.device.0)?;
     let mut all = Vec::new();
     for case in selected(case::DEFAULT) {
         for slots in &args.slots {

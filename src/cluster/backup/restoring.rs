@@ -162,6 +162,6 @@ impl BackupReader<'_> {
     }
 
     fn corrupt(&self, why: &str) -> Error {
-        Error::DamagedBackup { path: self.path.to_owned(), why: why.to_owned() }
+        Error::CorruptBackup { path: self.path.to_owned(), why: why.to_owned() }
     }
 }

@@ -6,11 +6,6 @@ use wallaby_actors::cluster::api_types::{
     EventInfo, NodeInfo, NodeState, ShardsRequest, ShardsResponse,
 };
 use wallaby_actors::cluster::operations;
-use wallaby_actors::cluster::upgrade::upgrade_required;
-use wallaby_core::compat::Feature;
-
-/// What releases 0.1 to 0.3 report as their version.
-const UNNUMBERED_VERSION: &str = "0.1.0";
 
 impl Client {
     /// All nodes that the cluster knows. The client also remembers their addresses.
@@ -31,33 +26,6 @@ impl Client {
         Ok(nodes)
     }
 
-    /// The newest protocol that all nodes speak.
-    pub(crate) async fn protocol(&self) -> Result<u32, ClusterError> {
-        Ok(self.call(operations::hello()).await?.protocol)
-    }
-
-    /// Why `feature` cannot be used yet, if some node lacks its protocol.
-    pub(crate) async fn missing_upgrade(
-        &self,
-        feature: Feature,
-    ) -> Result<Option<String>, ClusterError> {
-        let hello = self.call(operations::hello()).await?;
-        if hello.protocol >= feature.protocol() {
-            return Ok(None);
-        }
-        let mut outdated = hello.outdated;
-        if outdated.is_empty() {
-            // The node that answered is older than 0.4, and does not say which nodes are behind.
-            // Releases before 0.4 share one version number, so all such nodes are named.
-            for node in self.nodes().await? {
-                if node.version == UNNUMBERED_VERSION {
-                    outdated.insert(node.name, hello.protocol);
-                }
-            }
-        }
-        Ok(Some(upgrade_required(feature, &outdated)))
-    }
-
     /// The shards that a node can read, once it has registered those that are asked for.
     pub(crate) async fn shards(
         &self,
@@ -73,12 +41,9 @@ impl Client {
         }
     }
 
-    /// What draining a node would do to running studies; nothing from a leader of an older release.
+    /// What draining a node would do to running studies.
     pub(crate) async fn drain_warnings(&self, node: &str) -> Result<Vec<String>, ClusterError> {
-        match self.call(operations::drain_warnings(node)).await {
-            Err(ClusterError::Refused { .. }) => Ok(Vec::new()),
-            warnings => warnings,
-        }
+        self.call(operations::drain_warnings(node)).await
     }
 
     /// The entries from number `from` on; if there is none yet, waits up to `wait` for the first. May

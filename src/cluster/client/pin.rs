@@ -4,7 +4,7 @@
 use crate::cluster::ClusterError;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use wallaby_actors::cluster::api_types::{AFTER_HEADER, ANCESTORS_HEADER, CLUSTER_HEADER};
+use wallaby_actors::cluster::api_types::{ANCESTORS_HEADER, CLUSTER_HEADER};
 use wallaby_links::peers::PeerResponse;
 
 /// The id of the cluster that a client expects.
@@ -43,10 +43,7 @@ impl ClusterPin {
         // A node that has not joined a cluster sends no id.
         let Some(found) = header_value(CLUSTER_HEADER) else { return Ok(()) };
         let mut cluster = self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut ancestors = [AFTER_HEADER, ANCESTORS_HEADER]
-            .into_iter()
-            .filter_map(header_value)
-            .flat_map(|it| it.split(','));
+        let mut ancestors = header_value(ANCESTORS_HEADER).into_iter().flat_map(|it| it.split(','));
         match cluster.as_deref() {
             Some(expected) if expected == found => Ok(()),
             Some(expected) if !ancestors.any(|it| it == expected) => {
@@ -87,7 +84,7 @@ mod tests {
         assert!(other.ends_with("cluster.id"), "{other}");
         ClusterPin::of(&secret).check("b:1", &response("02")).unwrap_err();
         let mut successor = response("03");
-        successor.headers.insert(AFTER_HEADER, "01".parse().unwrap());
+        successor.headers.insert(ANCESTORS_HEADER, "01".parse().unwrap());
         pin.check("c:1", &successor).unwrap();
         pin.check("a:1", &response("01")).unwrap_err();
         std::fs::remove_file(folder.path().join("cluster.id")).unwrap();

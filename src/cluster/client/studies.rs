@@ -13,11 +13,10 @@ use wallaby_actors::cluster::api_types::{
     BLOB_FROM_HEADER, Created, Holder, LogPart, PlanRequest, PlanResponse, RunningInfo, StudyInfo,
 };
 use wallaby_actors::cluster::operations;
-use wallaby_core::encoding::Format;
+use wallaby_core::encoding::FORMAT;
 use wallaby_core::ids::Digest;
 use wallaby_core::record::{Creation, JournalEntry};
 use wallaby_links::peers::LinkError;
-use wallaby_links::protocol::Protocols;
 
 /// How long a transfer may go without progress.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -149,11 +148,11 @@ impl Client {
         from: u64,
         wait: Duration,
     ) -> Result<Vec<JournalEntry>, ClusterError> {
-        let format = Format::of_protocol(Protocols::own().newest) as u16;
+        // Without a format, a node of protocol 14 answers in format 2.
         let request = operations::read_records(name)
             .query("from", from)
             .query("wait", wait.as_millis())
-            .query("format", format);
+            .query("format", FORMAT);
         let (address, body) = self.exchange(request, wait).await?;
         let garbled = |what: String| ClusterError::Garbled { address: address.clone(), what };
         let records: Vec<Vec<u8>> =
@@ -183,7 +182,7 @@ impl Client {
                 Ok(None) => {
                     let digest = digest.to_string();
                     let nodes = corrupt.into_iter().collect();
-                    return Err(ClusterError::BlobDamaged { digest, nodes });
+                    return Err(ClusterError::CorruptBlob { digest, nodes });
                 }
                 Err(LinkError::Rejected {
                     status: StatusCode::SERVICE_UNAVAILABLE,

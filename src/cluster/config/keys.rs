@@ -30,11 +30,6 @@ pub(super) const SECTIONS: Sections = &[
                  the mirror, and lose what it lacks; default: never",
             ),
             (
-                "preempt_all",
-                "true lets studies without the edition be preempted too, if their programs resume; \
-                 default: false",
-            ),
-            (
                 "clean_after",
                 "This long after a study has ended, such as 7d, the checkpoints that it does not keep \
                  are deleted; default: never",

@@ -140,8 +140,6 @@ impl NodeConfig {
         let clean_after =
             section.get("clean_after").and_then(|field| duration(&field, &mut report));
         let housekeeping = Housekeeping {
-            preempts_all: section.get("preempt_all").and_then(|it| it.boolean(&mut report))
-                == Some(true),
             clean_after_millis: clean_after.map(|seconds| seconds.saturating_mul(1000)),
         };
         let replicas = section.get("replicas");

@@ -2,7 +2,7 @@
 //! tree with their origin, so that an error names the flag or variable. Both are named after the
 //! key: `node.slots` is `--slots` and `WALLABY_NODE_SLOTS`.
 
-use super::SECTIONS;
+use super::{IGNORED_KEY, SECTIONS};
 use crate::study_file::tree::{NodeValue, Origin, Table, TreeNode};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use std::collections::BTreeMap;
@@ -20,7 +20,8 @@ fn keys() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
 
 impl Args for ConfigFlags {
     fn augment_args(command: Command) -> Command {
-        command.args(keys().map(|(section, key, help)| {
+        let ignored = Arg::new(IGNORED_KEY).long(IGNORED_KEY.replace('_', "-")).hide(true);
+        command.arg(ignored).args(keys().map(|(section, key, help)| {
             let flag = Origin::Flag(key).to_string();
             let variable = Origin::Variable(section, key);
             let arg = Arg::new(key).long(flag.trim_start_matches('-').to_owned());
@@ -95,7 +96,7 @@ impl ConfigOverrides {
 fn node(key: &str, origin: Origin, text: &str) -> TreeNode {
     let part = |text: &str| TreeNode { origin, content: NodeValue::Text(text.trim().to_owned()) };
     let content = match (key, text.trim().parse()) {
-        ("archive" | "preempt_all", _) if matches!(text.trim(), "true" | "false") => {
+        ("archive", _) if matches!(text.trim(), "true" | "false") => {
             NodeValue::Bool(text.trim() == "true")
         }
         ("cpus" | "replicas" | "slots" | "user" | "voters", Ok(number)) => NodeValue::Int(number),

@@ -142,6 +142,7 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
         }
         Record::SearchEnded => json!({"event": "search_ended"}),
         Record::PruningDropped => json!({"event": "pruning_dropped"}),
+        Record::StudyUpgraded => json!({"event": "study_upgraded"}),
         Record::StudyCleaned => json!({"event": "study_cleaned"}),
         Record::CurveExtended { trial, part, .. } => {
             let point = |it: &wallaby_core::curve::Point| json!({"epoch": it.position.epoch, "step": it.position.step, "metrics": json::metrics(&it.metrics)});

@@ -20,7 +20,7 @@ impl Agreement {
     pub(crate) fn of(case: &Case, gpus: &Devices) -> Result<Self, UnitError> {
         let (augmented, rows) = case.augmented().with_odd_sizes(BATCHES);
         let train = |device: &Device| augmented.train(device, &rows, 0, None);
-        let cpu = Devices::cpu().tuned(true);
+        let cpu = Devices::cpu();
         let on_cpu = train(cpu.first())?;
         let on_gpu = train(gpus.first())?;
         // On each GPU, since a trial's units may run on any of them.

@@ -29,7 +29,7 @@ pub(crate) fn why_slower(
     let used = |devices: &Devices| {
         u64::from(slots.unwrap_or(devices.slots())).min(spec.trials_max()).max(1) as u32
     };
-    let cpu = Devices::cpu().tuned(true);
+    let cpu = Devices::cpu();
     if spec.models.families().any(|name| name == "trees") && used(gpus) < used(&cpu) {
         return Some(format!("would leave this study's trees only {} cores", used(gpus)));
     }

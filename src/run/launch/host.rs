@@ -16,7 +16,6 @@ use wallaby_actors::executor::{RestoreBlob, executor_store};
 use wallaby_actors::fault::Faults;
 use wallaby_actors::memory::granted;
 use wallaby_blobs::BlobStore;
-use wallaby_core::compat::{Rule, Rules};
 use wallaby_core::constraint::Constraint;
 use wallaby_core::hop::Shuffle;
 use wallaby_core::ids::Digest;
@@ -122,7 +121,7 @@ impl ExecutionHost {
             ..Hosting::default()
         };
         let data = StudyData {
-            damage: Default::default(),
+            corruption: Default::default(),
             problem: facts.problem.clone(),
             manifest: creation.manifest.clone(),
             store: executor_store(&blobs),
@@ -141,7 +140,7 @@ impl ExecutionHost {
             partitions_per_epoch: spec.partitions_per_epoch,
             shuffle: Shuffle::of(creation),
             registry,
-            devices: self.devices.clone().tuned(Rules::of(spec).has(Rule::TunedKernels)),
+            devices: self.devices.clone(),
             data: Arc::new(data),
             blobs,
             hosting,

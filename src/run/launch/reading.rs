@@ -16,7 +16,7 @@ pub(crate) fn parse_study(
     registry: &Registry,
 ) -> Result<StudyFile, Error> {
     let name = if text.trim_start().starts_with('{') { "study.json" } else { "study.toml" };
-    StudyFile::parse(text, name, overrides, &registry.declared()).map_err(Error::Mistakes)
+    StudyFile::parse(text, name, overrides, &registry.declared()).map_err(Error::StudyFile)
 }
 
 /// Reads and validates a study file. `-` is standard input.
@@ -46,7 +46,7 @@ pub(crate) fn read_study(
         Error::NotUtf8 { path: path.to_owned(), line }
     })?;
     let file = StudyFile::parse(&text, &name, overrides, &families);
-    let mut file = file.map_err(|diagnostics| Error::Mistakes(diagnostics.with_source(&text)))?;
+    let mut file = file.map_err(|diagnostics| Error::StudyFile(diagnostics.with_source(&text)))?;
     // It is stored as JSON, which cannot hold other paths.
     let path = std::path::absolute(path).ok().filter(|path| path.to_str().is_some());
     file.origin = path.map(|path| FileOrigin { path, overrides: overrides.to_vec() });

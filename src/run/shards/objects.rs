@@ -16,7 +16,7 @@ pub(crate) struct Objects(pub(crate) BTreeMap<String, String>);
 impl Objects {
     /// Where a study's shards are, if all that it trains on are among these.
     ///
-    /// Test shards are read by whoever asks for the result, maybe without access to the store. They are
+    /// Test shards are read by the client that asks for the result, maybe without access to the store. They are
     /// downloaded first, like any shard that has no ETag.
     pub(crate) fn prefixes(&self, shards: &Arranged<MatchedFile>) -> Option<StorePrefixes> {
         Some(StorePrefixes {

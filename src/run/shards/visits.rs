@@ -43,14 +43,14 @@ pub(crate) fn plan(
     let held_out = bytes_of(&shards.validation) + bytes_of(&shards.test);
     let largest = placed.iter().map(|shard| shard.bytes).max().unwrap_or(0);
     // A visit may be one shard longer than planned.
-    let room = |it: &Trainer| {
+    let capacity = |it: &Trainer| {
         Some(
             (it.cache_bytes?.checked_sub(held_out)? / u64::from(it.slots.max(1)))
                 .saturating_sub(largest),
         )
     };
-    let rooms = trainers.iter().filter(|_| may_take_whole).filter_map(room);
-    let bytes_max = rooms.fold(VISIT_BYTES_MAX, u64::min);
+    let capacities = trainers.iter().filter(|_| may_take_whole).filter_map(capacity);
+    let bytes_max = capacities.fold(VISIT_BYTES_MAX, u64::min);
     let slots: Vec<u32> = trainers.iter().map(|trainer| trainer.slots).collect();
     let shares = plan_visits(&placed, &slots, (visits, bytes_max), file.data.spec.seed);
     warnings.extend(unmixed_sources(&placed).filter(|_| visits == Visits::Auto));
@@ -86,7 +86,7 @@ fn unmixed_sources(shards: &[Placed<'_>]) -> Option<String> {
 
 /// Fails unless some trainer's cache can hold a unit's shards beside the held-out ones, and warns of those
 /// that cannot.
-pub(crate) fn require_room(
+pub(crate) fn require_space(
     file: &StudyFile,
     (shards, visits): (&Arranged<MatchedFile>, Option<&Vec<Vec<u32>>>),
     trainers: &[Trainer],
@@ -107,7 +107,7 @@ pub(crate) fn require_room(
         (unit.unwrap_or(0), bytes_of(&shards.validation) + bytes_of(&shards.test));
     let too_small = trainers.iter().filter_map(|it| Some((it.cache_bytes?, &it.name)));
     let too_small: Vec<_> = too_small.filter(|(bytes, _)| *bytes < unit + held_out).collect();
-    let Some((room, name)) = too_small.iter().max() else { return Ok(()) };
+    let Some((capacity, name)) = too_small.iter().max() else { return Ok(()) };
     let (key, remedy) = match what {
         _ if held_out > unit => ("validation", "hold out fewer shards"),
         "visit" => ("visits", "raise data.visits"),
@@ -120,7 +120,7 @@ pub(crate) fn require_room(
         bytes_text(unit + held_out),
         bytes_text(unit),
         bytes_text(held_out),
-        bytes_text(*room),
+        bytes_text(*capacity),
     );
     if too_small.len() == trainers.len() {
         return Err(data_key_error(file, key, problem));

@@ -246,8 +246,10 @@ impl Host {
         }
         let requests = self.store.as_ref().map(Store::requests).unwrap_or_default();
         for request in &requests {
-            if let Event::SteeringWanted(trial, steering @ (Steering::Exclude | Steering::Include)) =
-                request.event.bare()
+            if let Event::SteeringRequested(
+                trial,
+                steering @ (Steering::Exclude | Steering::Include),
+            ) = request.event.bare()
                 && self.session.set_excluded(*trial, *steering == Steering::Exclude).is_ok()
             {
                 let steering = steering.clone();

@@ -33,11 +33,11 @@ impl Caller {
         let peer = peer.map(|ConnectInfo(peer)| peer.ip().to_string());
         let address = text(&parts.headers, FROM_HEADER).or(peer).unwrap_or_default();
         let author = Author::new(&text(&parts.headers, USER_HEADER).unwrap_or_default(), &address);
-        // A client that names no user holds the secret, and may predate owners.
+        // A client that names no user holds the secret.
         Self { is_forcing: is_forcing(&parts.uri) || author.user.is_empty(), author }
     }
 
-    pub(super) fn is_stranger_to(&self, study: &CatalogEntry) -> bool {
+    pub(super) fn is_not_owner_of(&self, study: &CatalogEntry) -> bool {
         study.label.is_foreign_to(&self.author.user)
     }
 
@@ -48,7 +48,7 @@ impl Caller {
         name: &str,
     ) -> Result<StudyId, ApiRejection> {
         history(context)?.read(|catalog| match catalog.study_by_name(name) {
-            Some((_, listed)) if self.is_stranger_to(listed) && !self.is_forcing => {
+            Some((_, listed)) if self.is_not_owner_of(listed) && !self.is_forcing => {
                 let error = format!(
                     "{name} belongs to {}; --force changes it anyway, and `submit --name {}` starts your own study",
                     listed.label.owner(),
@@ -63,7 +63,7 @@ impl Caller {
     /// The rejection of a new study whose name another one has.
     pub(super) fn name_taken(&self, catalog: &Catalog, name: &str) -> ApiRejection {
         let why =
-            match catalog.study_by_name(name).filter(|(_, listed)| self.is_stranger_to(listed)) {
+            match catalog.study_by_name(name).filter(|(_, listed)| self.is_not_owner_of(listed)) {
                 Some((_, listed)) => format!("it belongs to {}", listed.label.owner()),
                 None => "its study file, its seed, its code or its data differs".to_owned(),
             };
@@ -77,7 +77,7 @@ impl Caller {
     /// A name that no study has: with the caller's own, if the taken one is another user's.
     fn free_name(&self, catalog: &Catalog, taken: &str) -> String {
         let is_foreign =
-            catalog.study_by_name(taken).is_some_and(|(_, it)| self.is_stranger_to(it));
+            catalog.study_by_name(taken).is_some_and(|(_, it)| self.is_not_owner_of(it));
         let own = is_foreign.then(|| user_of(&self.author.user).to_owned());
         let name = |suffix: String| {
             format!("{taken:.0$}-{suffix}", NAME_MAX.saturating_sub(suffix.len() + 1))

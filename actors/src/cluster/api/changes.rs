@@ -7,14 +7,12 @@ use super::context::ApiContext;
 use super::operations::{self, Request};
 use super::rejection::ApiRejection;
 use super::studies::{history, read_digest};
-use crate::cluster::upgrade::upgrade_required;
 use crate::scheduler::LeaderRequest;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use serde::Deserialize;
 use wallaby_core::cluster::{PRIORITIES, StudyId};
-use wallaby_core::compat::Feature;
 use wallaby_core::encoding::decode;
 use wallaby_core::engine::Event;
 use wallaby_core::ids::{Digest, TrialId};
@@ -24,16 +22,16 @@ use wallaby_core::study::Study;
 use wallaby_core::value::Config;
 
 /// The request whose handler below passes `event` to the study. `None` if users cannot send it.
-pub fn event_request<'a>(study: &str, event: &'a Event) -> Option<Request<'a, ()>> {
+pub fn event_request(study: &str, event: &Event) -> Option<Request<()>> {
     Some(match event {
         Event::Once(key, event) => event_request(study, event)?.query("key", key),
         Event::PauseRequested => operations::pause_study(study),
         Event::ResumeRequested => operations::resume_study(study),
         Event::CancelRequested => operations::cancel_study(study),
-        Event::BudgetWanted(budget) => operations::set_budget(study, budget),
-        Event::ConfigWanted(config) => operations::enqueue_trial(study, config),
-        Event::RetryWanted(trials) => operations::retry_trials(study, trials),
-        Event::SteeringWanted(..) => operations::steer_trial(study, event),
+        Event::BudgetRequested(budget) => operations::set_budget(study, budget),
+        Event::ConfigRequested(config) => operations::enqueue_trial(study, config),
+        Event::RetryRequested(trials) => operations::retry_trials(study, trials),
+        Event::SteeringRequested(..) => operations::steer_trial(study, event),
         _ => return None,
     })
 }
@@ -113,7 +111,6 @@ pub(super) async fn extend(
     caller: Caller,
     JsonBody(budget): JsonBody<Budget>,
 ) -> Result<StatusCode, ApiRejection> {
-    require(&context, Feature::of_budget(&budget))?;
     let study = caller.study_to_change(&context, &name)?;
     let spec = history(&context)?
         .read(|catalog| Some(catalog.study(study)?.study.creation.spec.clone()))
@@ -123,7 +120,7 @@ pub(super) async fn extend(
     send_event(
         &context,
         study,
-        Event::BudgetWanted(budget).once(idempotency.key()?),
+        Event::BudgetRequested(budget).once(idempotency.key()?),
         caller,
         cancelled(&name),
     )
@@ -146,7 +143,7 @@ pub(super) async fn enqueue(
     send_event(
         &context,
         study,
-        Event::ConfigWanted(config).once(idempotency.key()?),
+        Event::ConfigRequested(config).once(idempotency.key()?),
         caller,
         cancelled(&name),
     )
@@ -159,9 +156,8 @@ pub(super) async fn retry(
     caller: Caller,
     JsonBody(trials): JsonBody<Vec<TrialId>>,
 ) -> Result<StatusCode, ApiRejection> {
-    require(&context, [Feature::Retry])?;
     let study = caller.study_to_change(&context, &name)?;
-    send_event(&context, study, Event::RetryWanted(trials), caller, cancelled(&name)).await
+    send_event(&context, study, Event::RetryRequested(trials), caller, cancelled(&name)).await
 }
 
 pub(super) async fn steer(
@@ -171,8 +167,7 @@ pub(super) async fn steer(
     caller: Caller,
     body: Bytes,
 ) -> Result<StatusCode, ApiRejection> {
-    require(&context, [Feature::Steering])?;
-    let Ok(Event::SteeringWanted(trial, steering)) = decode(&body) else {
+    let Ok(Event::SteeringRequested(trial, steering)) = decode(&body) else {
         let error = "expected a request to steer a trial".to_owned();
         return Err(ApiRejection::new(StatusCode::BAD_REQUEST, error));
     };
@@ -188,21 +183,8 @@ pub(super) async fn steer(
         .ok_or_else(|| ApiRejection::no_study(&name))?;
     let Some(checked) = checked else { return Ok(StatusCode::NO_CONTENT) };
     checked.map_err(|error| ApiRejection::new(StatusCode::CONFLICT, error))?;
-    let event = Event::SteeringWanted(trial, steering).once(key);
+    let event = Event::SteeringRequested(trial, steering).once(key);
     send_event(&context, id, event, caller, format!("study {name:?} has ended")).await
-}
-
-/// Rejects features that the journal cannot store yet: during a rolling upgrade it is written in the
-/// format of the oldest node.
-pub(super) fn require(
-    context: &ApiContext,
-    features: impl IntoIterator<Item = Feature>,
-) -> Result<(), ApiRejection> {
-    let format = context.directory().record_format();
-    let missing = features.into_iter().filter(|feature| feature.format() > format);
-    let Some(feature) = Feature::newest(missing) else { return Ok(()) };
-    let error = upgrade_required(feature, &context.directory().outdated());
-    Err(ApiRejection::new(StatusCode::CONFLICT, error))
 }
 
 fn cancelled(name: &str) -> String {
@@ -227,7 +209,6 @@ pub(super) async fn clean(
     Path(name): Path<String>,
     caller: Caller,
 ) -> Result<StatusCode, ApiRejection> {
-    require(&context, [Feature::Cleaning])?;
     let study = caller.study_to_change(&context, &name)?;
     if context.mutate(|reply| caller.attribute(LeaderRequest::Clean { study, reply })).await? {
         return Ok(StatusCode::NO_CONTENT);

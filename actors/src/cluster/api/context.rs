@@ -31,7 +31,7 @@ pub(crate) struct VoterState {
 struct Inner {
     id: NodeId,
     name: String,
-    boot: u64,
+    incarnation_number: u64,
     started_at: Instant,
     version: String,
     peers: Peers,
@@ -54,7 +54,7 @@ impl ApiContext {
     /// The context of a node that keeps no journal yet.
     pub(crate) fn new(
         id: NodeId,
-        (name, boot, version): (String, u64, String),
+        (name, incarnation_number, version): (String, u64, String),
         (peers, directory, blobs): (Peers, Directory, Arc<BlobStore>),
         roots: DataRoots,
         secret: Secret,
@@ -67,7 +67,7 @@ impl ApiContext {
         let inner = Inner {
             id,
             name,
-            boot,
+            incarnation_number,
             started_at,
             version,
             peers,
@@ -122,8 +122,8 @@ impl ApiContext {
         &self.0.name
     }
 
-    pub(crate) fn boot(&self) -> u64 {
-        self.0.boot
+    pub(crate) fn incarnation_number(&self) -> u64 {
+        self.0.incarnation_number
     }
 
     pub(crate) fn version(&self) -> &str {

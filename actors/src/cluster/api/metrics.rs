@@ -56,7 +56,7 @@ pub(super) async fn page(State(context): State<ApiContext>) -> Response {
 fn add_node(page: &mut Page, context: &ApiContext) {
     let build = [(context.version(), 1.0)];
     page.family(MetricKind::Gauge, "wallaby_build_info", "The running version.", "version", build);
-    let start = context.boot() as f64 / 1e9;
+    let start = context.incarnation_number() as f64 / 1e9;
     page.add(MetricKind::Gauge, "process_start_time_seconds", "Start time of the process.", start);
     if let Some(bytes) = resident_bytes() {
         let name = "process_resident_memory_bytes";

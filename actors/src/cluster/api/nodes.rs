@@ -33,7 +33,13 @@ pub(super) async fn list(State(context): State<ApiContext>) -> Json<Vec<NodeInfo
     let connectivity = context.directory().connectivity();
     let mut nodes: Vec<NodeInfo> =
         all.iter().map(|listing| info(listing, leader, &connectivity)).collect();
-    nodes.sort_by(|a, b| (a.name.len(), &a.name, a.boot).cmp(&(b.name.len(), &b.name, b.boot)));
+    nodes.sort_by(|a, b| {
+        (a.name.len(), &a.name, a.incarnation_number).cmp(&(
+            b.name.len(),
+            &b.name,
+            b.incarnation_number,
+        ))
+    });
     let problems = tokio::time::timeout(PROBLEMS_TIMEOUT, problems_from_leader(&context)).await;
     let mut problems = problems.ok().flatten().unwrap_or_default();
     for node in nodes.iter_mut().filter(|node| node.state != NodeState::Left) {
@@ -104,7 +110,7 @@ fn info(listing: &DirectoryEntry, leader: Option<NodeId>, connectivity: &Connect
         slots: listing.number(keys::SLOTS).unwrap_or_default(),
         api: listing.member.address.clone(),
         state: state_of(listing),
-        boot: listing.member.boot,
+        incarnation_number: listing.member.incarnation_number,
         version: text(keys::VERSION),
         commit: listing.value(keys::COMMIT).map(str::to_owned),
         partitions: listing.number(keys::PARTITIONS).unwrap_or_default(),

@@ -14,7 +14,7 @@ mod request;
 pub use super::changes::event_request;
 pub(super) use declaration::routing_pattern;
 pub use declaration::{Endpoint, Pool, Rest};
-pub use request::{Body, Encoded, Request, RequestBody, ResponseBody};
+pub use request::{Encoded, Request, RequestBody, ResponseBody};
 
 use super::binding::{Binding, Route, any_node, blob_store, leader, leader_or_voter};
 use super::{CREATION_BYTES_MAX, RAFT_BYTES_MAX};

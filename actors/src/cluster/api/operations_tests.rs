@@ -140,16 +140,16 @@ fn no_name_leaves_its_place_in_a_path() {
 
 #[test]
 fn an_event_is_sent_with_its_body_and_idempotency_key() {
-    let event = Event::RetryWanted(vec![TrialId(3), TrialId(7)]);
+    let event = Event::RetryRequested(vec![TrialId(3), TrialId(7)]);
     let request = event_request("digits", &event).unwrap();
     assert_eq!(request.method, Method::PUT);
     assert_eq!(request.path, "/v1/studies/digits/retry");
-    assert!(matches!(request.body, Body::Bytes(bytes) if bytes == "[3,7]"));
+    assert_eq!(request.body, "[3,7]");
     assert_eq!(request.verify_command.unwrap(), "wallaby status digits");
 
     let key = Digest::of(b"key");
-    let event = Event::ConfigWanted(Config::default()).once(Some(key));
+    let event = Event::ConfigRequested(Config::default()).once(Some(key));
     let request = event_request("digits", &event).unwrap();
     assert_eq!(request.path, format!("/v1/studies/digits/trials?key={key}"));
-    assert!(matches!(request.body, Body::Versioned(_)));
+    assert_eq!(wallaby_core::encoding::decode(&request.body), Ok(Config::default()));
 }

@@ -1,4 +1,4 @@
-//! Serves a study's records from this node's history, in the format that the reader understands.
+//! Serves a study's records from this node's history.
 
 use super::context::ApiContext;
 use super::rejection::ApiRejection;
@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use std::time::Duration;
 use wallaby_core::cluster::StudyId;
-use wallaby_core::encoding::{Format, encode};
 use wallaby_core::ids::Timestamp;
 use wallaby_core::record::{JournalEntry, Record};
 
@@ -26,24 +25,8 @@ pub(super) struct Reading {
     from: u64,
     #[serde(default)]
     wait: u64,
-    /// The newest record format that the client reads. It is in the query because proxies drop
-    /// headers.
-    #[serde(default)]
-    format: u16,
     /// For a study's definition: which revision of it. Default: the first.
     revision: Option<u32>,
-}
-
-impl Reading {
-    /// Re-encodes an entry of the history in the client's format.
-    fn convert(&self, entry: &[u8]) -> Vec<u8> {
-        match Format::at_most(self.format) {
-            Format::V2 => {
-                encode(&JournalEntry::decode(entry).expect("the history encoded it"), Format::V2)
-            }
-            _ => entry.to_vec(),
-        }
-    }
 }
 
 pub(super) async fn records(
@@ -66,7 +49,7 @@ pub(super) async fn records(
             break entries;
         }
     };
-    let entries: Vec<Vec<u8>> = entries.iter().map(|entry| query.convert(entry)).collect();
+    let entries: Vec<Vec<u8>> = entries.iter().map(|entry| entry.to_vec()).collect();
     let body = postcard::to_vec(&entries).expect("bytes have a binary form");
     Ok(body.into_response())
 }
@@ -86,5 +69,5 @@ pub(super) async fn creation(
         return Ok(JournalEntry { at: Timestamp(0), record }.encode().into_response());
     }
     let first = voter.history.entries(StudyId(id), 0, 1).into_iter().next().ok_or_else(none)?;
-    Ok(query.convert(&first).into_response())
+    Ok(first.to_vec().into_response())
 }

@@ -215,7 +215,7 @@ fn info(
         bytes_stored: Some(study.stored_bytes()),
         cleanable: Some((cleanable.len() as u64, cleanable.values().sum())),
         cleaned_at: clean_after.map(|after| listed.updated.0.saturating_add(after)),
-        is_foreign: caller.is_stranger_to(listed),
+        is_foreign: caller.is_not_owner_of(listed),
         records: listed.records,
     }
 }

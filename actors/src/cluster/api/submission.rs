@@ -4,7 +4,7 @@
 use super::super::api_types::{Created, Holder, PlanRequest, PlanResponse};
 use super::binding::JsonBody;
 use super::caller::Caller;
-use super::changes::{checked_priority, require};
+use super::changes::checked_priority;
 use super::context::ApiContext;
 use super::operations;
 use super::rejection::ApiRejection;
@@ -20,7 +20,6 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use wallaby_blobs::exchange::STAMP;
 use wallaby_core::cluster::DEFAULT_PRIORITY;
-use wallaby_core::compat::Feature;
 use wallaby_core::encoding::decode;
 use wallaby_core::ids::{Digest, NodeId, Stamp};
 use wallaby_core::record::Creation;
@@ -94,7 +93,6 @@ pub(super) async fn submit(
     let name = creation.spec.name.clone();
     // Validate before recording: a study that crashes a leader would crash every later leader too.
     creation.check().map_err(|error| bad(format!("not a study that can be run: {error}")))?;
-    require(&context, Feature::of_creation(&creation))?;
     let priority = checked_priority(submission.priority.unwrap_or(DEFAULT_PRIORITY))?;
     if creation.revision.is_some() {
         caller.study_to_change(&context, &name)?;

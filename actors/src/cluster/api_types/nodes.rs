@@ -10,16 +10,14 @@ use std::fmt;
 pub struct Hello {
     /// The newest protocol version that it and all nodes that it knows speak.
     pub protocol: u32,
-    /// The nodes that lack its newest protocol, with their own newest. Left out before 0.4.
-    #[serde(default)]
-    pub outdated: BTreeMap<String, u32>,
     pub version: String,
     /// Its name.
     pub name: String,
     /// Its number.
     pub id: u64,
     /// Its incarnation: its start time in nanoseconds since the Unix epoch.
-    pub boot: u64,
+    #[serde(rename = "boot")]
+    pub incarnation_number: u64,
     pub uptime_millis: u64,
     /// Its cluster, once it has one.
     pub cluster: Option<String>,
@@ -35,7 +33,7 @@ pub struct Hello {
 pub struct JournalEntries {
     /// Its last known number of log entries; `None` if unknown.
     pub entries: Option<u64>,
-    /// Where the node runs, unless it is known to be down. Older releases leave it out.
+    /// Where the node runs, unless it is known to be down.
     pub address: Option<String>,
 }
 
@@ -79,7 +77,7 @@ pub struct MemberInfo {
     pub silent_seconds: Option<u64>,
     /// Whether it votes only if there are too few other nodes.
     pub demoted: bool,
-    /// Whether it is the archive node. Left out before 0.5.
+    /// Whether it is the archive node.
     #[serde(default)]
     pub archive: bool,
 }
@@ -178,10 +176,11 @@ pub struct NodeInfo {
     /// How it is doing.
     pub state: NodeState,
     /// Its incarnation: its start time in nanoseconds since the Unix epoch.
-    pub boot: u64,
-    /// Its version. Releases before 0.4 all report 0.1.0.
+    #[serde(rename = "boot")]
+    pub incarnation_number: u64,
+    /// Its version.
     pub version: String,
-    /// The commit that it was built from; `None` if it, or the node that answers, is older than 0.4.
+    /// The commit that it was built from.
     #[serde(default)]
     pub commit: Option<String>,
     /// How many partitions it holds, of all studies.
@@ -190,12 +189,12 @@ pub struct NodeInfo {
     pub running: u32,
     /// Its numerics class, in hexadecimal digits.
     pub numerics: String,
-    /// The kind of its device, as in `run.device`; `None` if its release does not say.
+    /// The kind of its device, as in `run.device`.
     #[serde(default)]
     pub device: Option<String>,
     /// The bytes that it stores.
     pub bytes: u64,
-    /// The free space of its disk, in bytes. Releases before 0.6 do not report it.
+    /// The free space of its disk, in bytes.
     #[serde(default)]
     pub free_bytes: Option<u64>,
     /// It has left without handing over its work and data.
@@ -215,7 +214,7 @@ pub struct NodeInfo {
     /// What `resources.labels` can select it by.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
-    /// It runs all users' code under its own account. Releases before 0.6 do not say so.
+    /// It runs all users' code under its own account.
     #[serde(default)]
     pub shares_account: bool,
     /// What is wrong with it, one sentence each: which nodes it cannot reach or be reached by, and

@@ -123,8 +123,7 @@ pub struct StudyInfo {
     pub curve: Vec<(u32, f64)>,
     /// When it was created, in milliseconds since the epoch.
     pub created_at: u64,
-    /// The time of its last record, in milliseconds since the epoch. Releases before 0.6 leave out this and the
-    /// next four fields.
+    /// The time of its last record, in milliseconds since the epoch.
     #[serde(default)]
     pub updated_at: Option<u64>,
     /// The size of one copy of its data, code and checkpoints.

@@ -174,7 +174,7 @@ impl ForcedRecovery {
         let cluster = ClusterId(new_incarnation_number() ^ self.me.id.rotate_left(24));
         let members = self.replay().catalog.members();
         let after = rejoin::predecessor(members.cluster, self.me.journal);
-        let record = ClusterRecord::Founded { cluster, voters: members.voters.max(1), after };
+        let record = ClusterRecord::Bootstrapped { cluster, voters: members.voters.max(1), after };
         self.append(&[record.encode()]).await?;
         (self.me.cluster, self.me.journal) = (Some(cluster), true);
         let journal = self.folder.path.join(JOURNAL);

@@ -226,7 +226,7 @@ async fn follow_membership(
         }
         match &change {
             MembershipChange::Joined(member) => {
-                let incarnation = Incarnation::new(&member.name, member.boot);
+                let incarnation = Incarnation::new(&member.name, member.incarnation_number);
                 if incarnation != me {
                     tracing::info!(node = member.name, address = member.address, "a node is up");
                     if member.name != me.name.as_ref() && conflicts.has_same_id(member) {
@@ -241,9 +241,12 @@ async fn follow_membership(
             MembershipChange::Suspected { name, .. } => {
                 tracing::warn!(node = name, "a node is unresponsive")
             }
-            MembershipChange::Left { name, boot } => {
+            MembershipChange::Left { name, incarnation_number } => {
                 tracing::warn!(node = name, "a node is down");
-                Sessions::disconnect(&sessions, &Incarnation::new(name, *boot).to_string());
+                Sessions::disconnect(
+                    &sessions,
+                    &Incarnation::new(name, *incarnation_number).to_string(),
+                );
             }
         }
         lead_watch.borrow().send(SchedulerMsg::NodesChanged);
@@ -259,7 +262,10 @@ fn connect(
     had_journal: bool,
 ) {
     let dial = |to: &Member| {
-        sessions.connect(Incarnation::new(&to.name, to.boot).to_string(), to.address.clone())
+        sessions.connect(
+            Incarnation::new(&to.name, to.incarnation_number).to_string(),
+            to.address.clone(),
+        )
     };
     let may_lead = changed.values.contains_key(keys::STORED);
     if changed.name != me.name.as_ref() {
@@ -309,7 +315,7 @@ impl IdentityConflicts {
     /// clocks may differ.
     async fn resolve(self, other: Member) {
         let Some(hello) = self.request_identity(&other.address).await else { return };
-        if hello.boot != other.boot {
+        if hello.incarnation_number != other.incarnation_number {
             return;
         }
         let ours = self.directory.cluster().map(|cluster| cluster.to_string());
@@ -377,7 +383,7 @@ async fn probe(
             if let (ErrorKind::ConnectionRefused, Some(id)) = (source.kind(), id) {
                 directory.mark_dead(id);
                 // Nothing reads the channel on a node without a journal.
-                let _ = deaths.try_send((id, member.boot));
+                let _ = deaths.try_send((id, member.incarnation_number));
             }
             lead_watch.borrow().send(SchedulerMsg::ProcessGone(incarnation));
         });

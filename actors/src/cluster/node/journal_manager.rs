@@ -68,7 +68,7 @@ impl JournalManager {
     /// Whether this node has joined an established cluster.
     pub(super) fn is_member(&self) -> bool {
         let own = self.directory.by_id(self.api.id());
-        own.is_some_and(|own| own.value(keys::FOUNDED).is_some())
+        own.is_some_and(|own| own.value(keys::BOOTSTRAPPED).is_some())
     }
 
     /// Opens or creates a cluster's journal, and starts the tasks that depend on it.
@@ -226,8 +226,7 @@ pub(in crate::cluster) fn lineages(directory: &Directory) -> Vec<Lineage> {
     let listings = directory.all_clusters();
     let alive = listings.iter().filter(|listing| listing.liveness == NodeLiveness::Alive);
     let lineages = alive.flat_map(|listing| {
-        // Older releases gossip only the last ancestor.
-        let list = listing.value(keys::ANCESTORS).or(listing.value(keys::AFTER));
+        let list = listing.value(keys::ANCESTORS);
         let ancestors = list.unwrap_or_default().split(',').filter_map(|id| id.parse().ok());
         Lineage::all(listing.cluster_status(), ancestors)
     });

@@ -220,7 +220,9 @@ async fn probe(
         peers.request(&address, http::Method::GET, &path, Default::default(), PROBE_TIMEOUT);
     let outcome = match hello.await {
         Ok(response) => match serde_json::from_slice::<Hello>(&response.body) {
-            Ok(hello) if hello.boot == expected.boot => ProbeOutcome::Confirmed,
+            Ok(hello) if hello.incarnation_number == expected.incarnation_number => {
+                ProbeOutcome::Confirmed
+            }
             _ => ProbeOutcome::PortOpen,
         },
         Err(LinkError::Rejected { .. }) => ProbeOutcome::PortOpen,

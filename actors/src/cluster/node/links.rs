@@ -19,7 +19,6 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use wallaby_blobs::BlobStore;
 use wallaby_core::cluster::{Incarnation, LeaderMessage, Message};
-use wallaby_core::encoding::encode;
 use wallaby_links::gossip::{Gossip, GossipArgs, TcpFallback};
 use wallaby_links::peers::Peers;
 use wallaby_links::port::Port;
@@ -58,10 +57,10 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Opens them for incarnation `boot`, and also returns the inbox.
+    /// Opens them for incarnation `incarnation_number`, and also returns the inbox.
     pub(super) async fn open(
         args: &ClusterNodeArgs,
-        boot: u64,
+        incarnation_number: u64,
         folder: &NodeFolder,
         fail: &mpsc::Sender<ClusterNodeError>,
     ) -> Result<(Self, Inbox), ClusterNodeError> {
@@ -81,7 +80,7 @@ impl Links {
         let belongs = me.cluster.is_some();
         let context = ApiContext::new(
             id,
-            (name.clone(), boot, args.version.clone()),
+            (name.clone(), incarnation_number, args.version.clone()),
             (peers.clone(), directory.clone(), Arc::clone(&blobs)),
             DataRoots::new(args.data_roots.clone()),
             args.secret.clone(),
@@ -96,12 +95,18 @@ impl Links {
             [super::known_members::read(folder.path()), args.known_members.clone()].concat();
         let known_entries = match me.cluster {
             Some(cluster) => {
-                rejoining::check(&peers, &[&args.seeds[..], &known].concat(), cluster, id, boot)
-                    .await?
+                rejoining::check(
+                    &peers,
+                    &[&args.seeds[..], &known].concat(),
+                    cluster,
+                    id,
+                    incarnation_number,
+                )
+                .await?
             }
             None => 0,
         };
-        let gossip_args = gossip_args(args, boot, &me, port.local_addr());
+        let gossip_args = gossip_args(args, incarnation_number, &me, port.local_addr());
         let me = gossip_args.advertise.clone();
         let prober = SeedProber {
             me: id,
@@ -113,7 +118,7 @@ impl Links {
         let seeds = Seeds::probe_all(&prober, &me, &args.seeds);
         let gossip = Gossip::start_with_fallback(gossip_args, fallback).await?;
 
-        let incarnation = Incarnation::new(&name, boot);
+        let incarnation = Incarnation::new(&name, incarnation_number);
         let me = incarnation.to_string();
         let sessions = Sessions::start(SessionsArgs {
             name: me.clone(),
@@ -161,7 +166,7 @@ impl Links {
 /// The node's gossip configuration and initial values.
 fn gossip_args(
     args: &ClusterNodeArgs,
-    boot: u64,
+    incarnation_number: u64,
     me: &Identity,
     listen: std::net::SocketAddr,
 ) -> GossipArgs {
@@ -208,7 +213,7 @@ fn gossip_args(
     };
     GossipArgs {
         name: me.name.clone(),
-        boot,
+        incarnation_number,
         listen,
         advertise,
         seeds: args.seeds.clone(),
@@ -218,16 +223,17 @@ fn gossip_args(
     }
 }
 
-/// Encodes messages in the receiver's format, and sends them through the [`Messenger`].
+/// Encodes messages, and sends them through the [`Messenger`].
 struct SessionTransport(Messenger, Directory);
 
 impl MessageTransport for SessionTransport {
     fn send(&self, to: &Incarnation, message: &Message) -> bool {
         // Its report would admit the node again.
-        if matches!(message, Message::Order(_, LeaderMessage::Report)) && !self.1.is_usable(to) {
+        if matches!(message, Message::FromLeader(_, LeaderMessage::Report)) && !self.1.is_usable(to)
+        {
             return false;
         }
-        let sent = self.0.send(&to.to_string(), encode(message, self.1.message_format(to)));
+        let sent = self.0.send(&to.to_string(), message.encode());
         if let Err(error) = &sent {
             tracing::debug!(%to, %error, "a message was not sent");
         }

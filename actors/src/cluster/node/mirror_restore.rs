@@ -144,9 +144,12 @@ async fn build(
     let catalog = &journal.replay.catalog;
     let (number, at) = (catalog.event_log().next_number(), Clock::start().now());
     let what = EventKind::MirrorRestored { seconds_old: at.millis_since(updated_at) / 1000 };
-    let noted = ClusterRecord::Noted(EventLogEntry { number, at, what, by: None, repeats: 0 });
-    let founded =
-        ClusterRecord::Founded { cluster, voters: keeper.voters, after: catalog.members().cluster };
+    let noted = ClusterRecord::Logged(EventLogEntry { number, at, what, by: None, repeats: 0 });
+    let founded = ClusterRecord::Bootstrapped {
+        cluster,
+        voters: keeper.voters,
+        after: catalog.members().cluster,
+    };
     journal.append(&[noted.encode(), founded.encode()]).await?;
     Ok(journal)
 }

@@ -1,8 +1,8 @@
 //! The leader's orders to upload a blob to the mirror. If one fails, the leader fetches the blob and uploads it
-//! itself, as it does for nodes of an older release.
+//! itself.
 
 use crate::cluster::api::ApiContext;
-use crate::cluster::operations::{self, Body, Request};
+use crate::cluster::operations::{self, Request};
 use crate::directory::keys;
 use crate::mirror::Delegated;
 use axum::Json;
@@ -69,13 +69,9 @@ impl Delegator {
     }
 
     /// `None` if the node lacks the blob, fails, or is lost meanwhile.
-    async fn ask(
-        &self,
-        node: NodeId,
-        request: Request<'_, Json<Option<Layout>>>,
-    ) -> Option<Layout> {
+    async fn ask(&self, node: NodeId, request: Request<Json<Option<Layout>>>) -> Option<Layout> {
         let listing = self.api.directory().by_id(node)?;
-        let Request { method, path, body: Body::Bytes(body), .. } = request else { return None };
+        let Request { method, path, body, .. } = request;
         let response =
             self.api.peers().request(&listing.member.address, method, &path, body, REQUEST_TIMEOUT);
         let is_lost = async {

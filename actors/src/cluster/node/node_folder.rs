@@ -28,12 +28,12 @@ impl NodeFolder {
     /// id, because others rely on what it stored under the old one.
     pub(in crate::cluster) fn open(
         args: &ClusterNodeArgs,
-        boot: u64,
+        incarnation_number: u64,
     ) -> Result<Self, ClusterNodeError> {
         let secret = args.secret.cluster_id();
         let folder = LockedFolder::take(&args.data, &args.name, &secret)?;
         let name = args.name.replace("{n}", &folder.number.to_string());
-        let new = || Identity::new(&name, boot, &secret);
+        let new = || Identity::new(&name, incarnation_number, &secret);
         let journal = journal_of(&folder.path);
         let stored = Identity::read(&folder.path, &secret)?;
         let action =
@@ -93,14 +93,14 @@ impl NodeFolder {
     /// to `cluster`, if given.
     pub(in crate::cluster) fn reset_identity(
         &self,
-        boot: u64,
+        incarnation_number: u64,
         cluster: Option<ClusterId>,
         reason: SetAside,
     ) -> Result<(), IdentityError> {
         let me = self.identity();
         set_aside(&self.journal(), reason)?;
         // The id must differ from the one that this incarnation may have generated.
-        Identity { cluster, ..Identity::new(&me.name, boot + 1, &self.secret) }
+        Identity { cluster, ..Identity::new(&me.name, incarnation_number + 1, &self.secret) }
             .write(&self.folder.path)
     }
 

@@ -35,13 +35,13 @@ const QUORUM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// node gossips.
 ///
 /// # Errors
-/// [`ClusterNodeError::Copied`] if a process other than `boot` answers under this node's ID.
+/// [`ClusterNodeError::Copied`] if a process other than `incarnation_number` answers under this node's ID.
 pub(super) async fn check(
     peers: &Peers,
     seeds: &[String],
     cluster: ClusterId,
     me: NodeId,
-    boot: u64,
+    incarnation_number: u64,
 ) -> Result<u64, ClusterNodeError> {
     let responses = ask_seeds(peers, seeds, &operations::journal_length(cluster, me.0).path).await;
     let addresses: BTreeSet<&str> =
@@ -50,8 +50,11 @@ pub(super) async fn check(
         let hello: Option<Hello> = get(peers, address, &operations::hello().path).await;
         if let Some(other) = hello
             && rejoin::is_copy(
-                NodeProcess { node: me, boot },
-                NodeProcess { node: NodeId(other.id), boot: other.boot },
+                NodeProcess { node: me, incarnation_number },
+                NodeProcess {
+                    node: NodeId(other.id),
+                    incarnation_number: other.incarnation_number,
+                },
             )
         {
             return Err(ClusterNodeError::Copied { name: other.name, address: address.to_owned() });

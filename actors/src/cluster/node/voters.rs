@@ -13,7 +13,6 @@ use tokio::task::JoinHandle;
 use wallaby_core::cluster::{
     ClusterId, ClusterRecord, NodeObservation, VoterChange, VoterPlanner, forming,
 };
-use wallaby_core::encoding::encode;
 use wallaby_core::ids::NodeId;
 use wallaby_journal::{Journal, JournalError, Leadership};
 use wallaby_links::gossip::LISTED_IDS_MAX;
@@ -77,7 +76,7 @@ impl VoterManager {
                 changed = leadership.changed() => if changed.is_err() { return },
                 changed = self.args.lead.changed() => if changed.is_err() { return },
                 death = self.args.deaths.recv(), if deaths_open => match death {
-                    Some((dead, boot)) => if self.should_start_election(&now, dead, boot) {
+                    Some((dead, incarnation_number)) => if self.should_start_election(&now, dead, incarnation_number) {
                         tracing::info!(leader = dead.0, "the leader is dead: starting an election");
                         // A stopped journal ends the loop above.
                         let _ = self.args.journal.elect().await;
@@ -101,15 +100,14 @@ impl VoterManager {
         let ancestors: Vec<String> = self.args.history.read(|catalog| {
             catalog.members().ancestors().iter().map(ToString::to_string).collect()
         });
-        if let Some(after) = ancestors.last() {
-            gossip.set(keys::AFTER, after.clone());
+        if !ancestors.is_empty() {
             gossip.set(
                 keys::ANCESTORS,
                 ancestors[ancestors.len().saturating_sub(LISTED_IDS_MAX)..].join(","),
             );
         }
         // After the ancestors, without which a client would reject the cluster.
-        gossip.set(keys::FOUNDED, if is_established { keys::YES } else { "no" }.to_owned());
+        gossip.set(keys::BOOTSTRAPPED, if is_established { keys::YES } else { "no" }.to_owned());
         if let Some(term) = lead.borrow().term() {
             let voters: Vec<String> = now.voters.iter().map(|id| id.0.to_string()).collect();
             gossip.set(keys::VOTING, voters.join(","));
@@ -125,9 +123,15 @@ impl VoterManager {
     /// exited. The report may predate a restart. With more than three voters, simultaneous
     /// candidates could be elected one after another in the same term, so they wait for the
     /// election timeout instead.
-    fn should_start_election(&self, now: &Leadership, dead: NodeId, boot: u64) -> bool {
-        let newest = self.args.directory.by_id(dead).map(|listing| listing.member.boot);
-        let current = newest.is_none_or(|newest| newest == boot);
+    fn should_start_election(
+        &self,
+        now: &Leadership,
+        dead: NodeId,
+        incarnation_number: u64,
+    ) -> bool {
+        let newest =
+            self.args.directory.by_id(dead).map(|listing| listing.member.incarnation_number);
+        let current = newest.is_none_or(|newest| newest == incarnation_number);
         now.leader == Some(dead) && current && now.voters.len() <= 3
     }
 
@@ -139,9 +143,9 @@ impl VoterManager {
         if !is_established && forming::is_complete(now.voters.len(), wanted, journal.is_settled()) {
             let cluster = self.args.cluster;
             let after = None;
-            let record = ClusterRecord::Founded { cluster, voters: wanted, after };
+            let record = ClusterRecord::Bootstrapped { cluster, voters: wanted, after };
             let term = now.term;
-            let record = encode(&record, self.args.directory.record_format());
+            let record = record.encode();
             return Some(tokio::spawn(async move {
                 match journal.append_in(term, vec![record]).await {
                     Ok(_) => tracing::info!(voters = wanted, "the cluster is bootstrapped"),

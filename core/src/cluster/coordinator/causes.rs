@@ -35,6 +35,9 @@ impl Coordinator {
         if is_stopped || self.now.millis_since(self.term_started_at) < TERM_GRACE_MILLIS {
             return Vec::new();
         }
+        if study.study().awaits_upgrade() && self.has_outdated_nodes {
+            return vec![StallCause::OutdatedNodes];
+        }
         let compatible: Vec<(NodeId, &Host)> =
             self.hosts.iter().filter(|(_, host)| study.is_compatible(host)).collect();
         if compatible.is_empty() {
@@ -157,16 +160,17 @@ impl Coordinator {
         study: &ManagedStudy,
         compatible: &[(NodeId, &Host)],
     ) -> Option<StallCause> {
-        let room = compatible.iter().map(|(_, host)| host.free_bytes).max().unwrap_or_default();
+        let free_bytes =
+            compatible.iter().map(|(_, host)| host.free_bytes).max().unwrap_or_default();
         let stuck = |blob: &Digest, bytes: u64| {
             let mut holders = self.hosts.holders(blob).peekable();
-            bytes > room
+            bytes > free_bytes
                 && holders.peek().is_some()
                 && holders.all(|(_, host)| !study.is_compatible(host))
         };
         let mut needed = Self::needed_data(study).into_iter();
         let (step, _, bytes, _) = needed.find(|(_, blob, bytes, _)| stuck(blob, *bytes))?;
-        Some(StallCause::NoRoomForData { data: step.to_string(), bytes, room })
+        Some(StallCause::NoSpaceForData { data: step.to_string(), bytes, free_bytes })
     }
 
     fn no_space_cause(&self, engine: &Engine) -> Option<StallCause> {
@@ -196,7 +200,7 @@ impl Coordinator {
         for (node, host) in compatible.iter().filter(|(_, host)| open(host) && study.fits_on(host))
         {
             let occupants = self.occupants(*node, host);
-            if self.has_room(id, host, &occupants) {
+            if self.has_capacity(id, host, &occupants) {
                 return None;
             }
             lacks_resources |= occupants.len() < host.slots as usize;

@@ -5,19 +5,13 @@ use super::batches::Disposal;
 use crate::cluster::Catalog;
 use crate::cluster::event_log::EventKind;
 use crate::cluster::record::{ClusterRecord, StudyId};
-use crate::compat::Feature;
 use crate::deadlines::Deadlines;
 use crate::ids::Timestamp;
 use crate::record::{JournalEntry, Record};
 
-/// During a rolling upgrade, cleaning is tried again after this time.
-const RETRY_MILLIS: u64 = 60_000;
-
 /// What the operator lets the leader do to studies unasked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Housekeeping {
-    /// Studies that do not allow preemption themselves are preempted too.
-    pub preempts_all: bool,
     /// A study is cleaned this long after it has ended.
     pub clean_after_millis: Option<u64>,
 }
@@ -43,7 +37,6 @@ impl Cleaning {
 impl Coordinator {
     /// Applies the operator's settings. `catalog` is the one that this leader has started from.
     pub fn keep_house(&mut self, settings: Housekeeping, catalog: &Catalog) {
-        self.preemptions.is_ordered = settings.preempts_all;
         self.cleaning.after_millis = settings.clean_after_millis;
         for (id, listed) in catalog.studies().filter(|(id, _)| self.studies.get_live(*id).is_none())
         {
@@ -53,9 +46,7 @@ impl Coordinator {
 
     pub(super) fn clean_due_studies(&mut self) {
         while let Some(id) = self.cleaning.due.pop_due(self.now) {
-            if self.record_format < Feature::Cleaning.format() {
-                self.cleaning.due.set(id, Timestamp(self.now.0 + RETRY_MILLIS));
-            } else if let Some(study) = self.cleanable_name(id) {
+            if let Some(study) = self.cleanable_name(id) {
                 self.clean_study(id);
                 self.log_event(EventKind::StudyCleaned { study }, None);
             }

@@ -3,7 +3,6 @@
 use super::host::{Host, Hosts};
 use super::managed_study::ManagedStudy;
 use super::{Coordinator, Ticket};
-use crate::compat::Feature;
 use crate::ids::{Digest, NodeId, Timestamp};
 use crate::record::Manifest;
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,7 +103,7 @@ impl Coordinator {
     /// Whether a node may be told to leave: it is drained, and the decisions that this rests on are
     /// durable. The next leader would undo a delete or a rollback that is not, and need its blobs.
     /// Later decisions are not waited for, since a busy cluster always has some in flight.
-    pub fn may_leave(&mut self, node: NodeId) -> bool {
+    pub(crate) fn may_leave(&mut self, node: NodeId) -> bool {
         if !self.is_drained(node) {
             self.drains.handed_over_as_of.remove(&node);
             return false;
@@ -120,7 +119,7 @@ impl Coordinator {
 
     /// Whether a node is idle, and every needed blob on it has a copy on a node that is not draining.
     /// The blob must have all its replicas on such nodes, as far as they can take them.
-    pub fn is_drained(&self, node: NodeId) -> bool {
+    pub(crate) fn is_drained(&self, node: NodeId) -> bool {
         let Some(host) = self.hosts.get(node) else { return true };
         if self.is_shutting_down() {
             return !self.drains.awaits_last_units || self.slots.is_empty();
@@ -167,8 +166,8 @@ impl Coordinator {
         self.studies.all().filter_map(|(_, study)| obstacle(study)).collect()
     }
 
-    /// Warnings for the studies that have no equivalent node left if this one is drained, for the
-    /// shards that it does not hand over, and for what an older release cannot take over.
+    /// Warnings for the studies that have no equivalent node left if this one is drained, and for the
+    /// shards that it does not hand over.
     pub fn drain_warnings(&self, node: NodeId) -> Vec<String> {
         let Some(host) = self.hosts.get(node) else { return Vec::new() };
         let warning = |study: &ManagedStudy| {
@@ -211,15 +210,7 @@ impl Coordinator {
         };
         let running = self.studies.live().filter_map(|(_, study)| warning(study));
         let shards = self.studies.all().filter_map(|(_, study)| leaves_shards(study));
-        let is_outdated = self.record_format < Feature::VerifiedHandover.format();
-        let outdated = (is_outdated && self.studies.all().next().is_some()).then(|| {
-            format!(
-                "some nodes run an older release, which neither verifies copies nor takes over \
-                 logs, so logs may leave with {}; finish the upgrade first to keep them",
-                self.node_name(node)
-            )
-        });
-        running.chain(shards).chain(outdated).collect()
+        running.chain(shards).collect()
     }
 
     /// How many blobs of a new study must be uploaded before it is accepted. A copy on a draining

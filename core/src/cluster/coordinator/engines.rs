@@ -24,7 +24,7 @@ impl Coordinator {
     ) {
         study.activate(self.term, class, self.now);
         if let Some(engine) = study.engine_mut() {
-            engine.set_record_format(self.record_format);
+            engine.set_outdated_nodes(self.has_outdated_nodes);
             engine.set_mirrored(self.restores.mirrored().clone());
             let offline =
                 study.placement.iter().flatten().filter(|node| !self.hosts.contains(**node));
@@ -70,7 +70,7 @@ impl Coordinator {
         if let Some(wanted) = DesiredState::requested_by(&event) {
             return self.set_desired_state(id, wanted, event);
         }
-        if let Event::RevisionWanted(revised) = &event {
+        if let Event::RevisionRequested(revised) = &event {
             return self.revise_study(id, revised.clone());
         }
         if event.may_reopen_study() {

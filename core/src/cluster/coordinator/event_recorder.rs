@@ -191,18 +191,18 @@ impl Coordinator {
                     Event::PauseRequested => EventKind::StudyPaused { study },
                     Event::ResumeRequested => EventKind::StudyResumed { study },
                     Event::CancelRequested => EventKind::StudyCancelled { study },
-                    Event::ConfigWanted(..) | Event::RetryWanted(_) => {
+                    Event::ConfigRequested(..) | Event::RetryRequested(_) => {
                         EventKind::StudyEnqueued { study }
                     }
-                    Event::RevisionWanted(_) => EventKind::StudySubmitted { study },
-                    Event::BudgetWanted(..) => EventKind::StudyExtended { study },
-                    Event::SteeringWanted(_, Steering::Clone { .. }) => {
+                    Event::RevisionRequested(_) => EventKind::StudySubmitted { study },
+                    Event::BudgetRequested(..) => EventKind::StudyExtended { study },
+                    Event::SteeringRequested(_, Steering::Clone { .. }) => {
                         EventKind::StudyEnqueued { study }
                     }
-                    Event::SteeringWanted(_, Steering::Extend { .. }) => {
+                    Event::SteeringRequested(_, Steering::Extend { .. }) => {
                         EventKind::StudyExtended { study }
                     }
-                    Event::SteeringWanted(..) => EventKind::StudyLabelled { study },
+                    Event::SteeringRequested(..) => EventKind::StudyLabelled { study },
                     _ => return None,
                 }
             }
@@ -213,7 +213,7 @@ impl Coordinator {
                 EventKind::StudyLabelled { study: name(study)? }
             }
             ClusterEvent::UserSet { name, user } => {
-                EventKind::UserChanged { name: name.clone(), rights: user.map(|user| user.rights) }
+                EventKind::UserChanged { name: name.clone(), role: user.map(|user| user.role) }
             }
             ClusterEvent::Cleaned(study) => EventKind::StudyCleaned { study: name(study)? },
             ClusterEvent::Removed(study) => EventKind::StudyDeleted { study: name(study)? },
@@ -250,7 +250,7 @@ impl Coordinator {
     /// Logs an event, unless it is a duplicate or rate-limited.
     pub(super) fn log_event(&mut self, event: EventKind, by: Option<Author>) {
         match &event {
-            EventKind::NodeJoined { node, boot: incarnation, name } => {
+            EventKind::NodeJoined { node, incarnation_number: incarnation, name } => {
                 let here = (*incarnation, name.clone());
                 if self.event_recorder.present.get(node) == Some(&here) {
                     return;
@@ -259,7 +259,7 @@ impl Coordinator {
                 self.log_silent_nodes(|other, own| other != *node && own == name);
                 self.event_recorder.present.insert(*node, here);
             }
-            EventKind::NodeLeft { node, boot: incarnation, .. } => {
+            EventKind::NodeLeft { node, incarnation_number: incarnation, .. } => {
                 if self
                     .event_recorder
                     .present
@@ -273,7 +273,7 @@ impl Coordinator {
             _ => {}
         }
         if let Some(entry) = self.event_recorder.record(self.now, event, by) {
-            self.batches.push(ClusterRecord::Noted(entry));
+            self.batches.push(ClusterRecord::Logged(entry));
         }
     }
 
@@ -289,9 +289,9 @@ impl Coordinator {
         else {
             return;
         };
-        self.batches.push(ClusterRecord::Told { study, records });
+        self.batches.push(ClusterRecord::Notified { study, records });
         if let Some(why) = why {
-            self.log_event(EventKind::StudyNotTold { study: name, why }, None);
+            self.log_event(EventKind::WebhookFailed { study: name, why }, None);
         }
     }
 
@@ -300,9 +300,11 @@ impl Coordinator {
         let present = self.event_recorder.present.iter();
         let silent =
             present.filter(|(id, (_, name))| is_meant(**id, name) && !self.hosts.contains(**id));
-        for (node, (boot, name)) in silent.map(|(id, it)| (*id, it.clone())).collect::<Vec<_>>() {
+        for (node, (incarnation_number, name)) in
+            silent.map(|(id, it)| (*id, it.clone())).collect::<Vec<_>>()
+        {
             self.log_event(
-                EventKind::NodeLeft { node, boot, name, why: LeaveReason::Silent },
+                EventKind::NodeLeft { node, incarnation_number, name, why: LeaveReason::Silent },
                 None,
             );
         }
@@ -314,7 +316,7 @@ impl Coordinator {
             self.log_silent_nodes(|_, _| true);
         }
         while let Some(entry) = self.event_recorder.next_summary(self.now) {
-            self.batches.push(ClusterRecord::Noted(entry));
+            self.batches.push(ClusterRecord::Logged(entry));
         }
     }
 }

@@ -31,7 +31,7 @@ pub enum ClusterEvent {
     NodeLeft {
         node: NodeId,
         /// The incarnation number.
-        boot: u64,
+        incarnation_number: u64,
     },
     /// A trainer died. Its unit is lost, and its replacement is idle.
     SlotLost(SlotId),
@@ -66,7 +66,7 @@ pub enum ClusterEvent {
     /// A user changed a study's label.
     Labelled { study: StudyId, change: LabelChange },
     /// A study's webhook was notified, or the notification failed.
-    Told {
+    Notified {
         study: StudyId,
         /// The study's record count at the notification.
         records: u64,

@@ -339,7 +339,7 @@ impl ManagedStudy {
         let validation = can_read && host.holds_all(manifest.blobs_of(UnitStep::Validate));
         let slots = if self.fits_on(host) { host.slots } else { 0 };
         let offer = Offer { slots, partitions, validation };
-        Some(Event::NodeJoined { node, boot: host.incarnation, offer })
+        Some(Event::NodeJoined { node, incarnation_number: host.incarnation, offer })
     }
 }
 

@@ -12,7 +12,7 @@ use crate::membership::Offer;
 
 impl Coordinator {
     pub(super) fn node_reported(&mut self, report: NodeReport) {
-        let NodeReport { node, boot: incarnation, room, draining, .. } = report;
+        let NodeReport { node, incarnation_number: incarnation, free_bytes, draining, .. } = report;
         let known_incarnation = self.hosts.get(node).map(|host| host.incarnation);
         if known_incarnation.is_some_and(|known| known > incarnation) {
             return;
@@ -62,7 +62,7 @@ impl Coordinator {
         if draining {
             self.drains.schedule_review(self.now);
         }
-        self.watch_free_space(node, room);
+        self.watch_free_space(node, free_bytes);
         if !is_unchanged || brings_data || brings_copies {
             self.copies.request_review(self.now);
         }
@@ -70,7 +70,15 @@ impl Coordinator {
 
     /// Replaces what is known of a reporting node, except its blobs. Returns whether that is unchanged.
     fn admit_host(&mut self, report: &NodeReport) -> bool {
-        let NodeReport { node, boot: incarnation, slots, numerics, room, draining, .. } = *report;
+        let NodeReport {
+            node,
+            incarnation_number: incarnation,
+            slots,
+            numerics,
+            free_bytes,
+            draining,
+            ..
+        } = *report;
         let name = report.name.clone();
         if self.hosts.get(node).is_some_and(|host| host.incarnation < incarnation) {
             self.copies.forget_node(node);
@@ -93,10 +101,10 @@ impl Coordinator {
             let at = self.now;
             self.batches.push(ClusterRecord::NodeNamed { node, name, at });
         }
-        self.log_event(EventKind::NodeJoined { node, boot: incarnation, name }, None);
+        self.log_event(EventKind::NodeJoined { node, incarnation_number: incarnation, name }, None);
         self.repairs.node_joined(node);
         self.drains.node_joined(node);
-        let mut host = Host::new(incarnation, slots, numerics, room, draining);
+        let mut host = Host::new(incarnation, slots, numerics, free_bytes, draining);
         (host.capacity, host.device) = (report.capacity, report.device.clone());
         host.labels = report.labels.clone().unwrap_or_default();
         self.hosts.upsert(node, host)
@@ -163,7 +171,7 @@ impl Coordinator {
             self.restores.forget_node(node);
             self.garbage.forget_node(node);
             self.repairs.wait_for(node, self.now);
-            self.broadcast(&Event::NodeLeft { node, boot: incarnation });
+            self.broadcast(&Event::NodeLeft { node, incarnation_number: incarnation });
             self.copies.request_review(self.now);
             self.repairs.request_review(self.now);
         }
@@ -229,8 +237,11 @@ impl Coordinator {
         let is_archive = self.archive == Some(node);
         // Its copies count whatever its numerics class is.
         let offer = Offer { slots: 0, partitions: Default::default(), validation: false };
-        let archive_event =
-            is_archive.then_some(Event::NodeJoined { node, boot: host.incarnation, offer });
+        let archive_event = is_archive.then_some(Event::NodeJoined {
+            node,
+            incarnation_number: host.incarnation,
+            offer,
+        });
         if let Some(event) = study.join_event(node, host).or(archive_event) {
             if let Some(engine) = self.studies.engine_mut(id) {
                 engine.set_class(node, class);

@@ -1,6 +1,6 @@
 //! Enforces the shares: chooses the processes that leave their slots for studies below their share.
 //!
-//! Each review chooses anew, and prefers the processes that have already been asked. A freed slot then goes to
+//! Each review chooses again, and prefers the processes that have already been asked. A freed slot then goes to
 //! the study that is furthest below its share, like any other.
 //!
 //! Shares count slots. Where a study waits for something scarcer, such as a GPU or a labelled node, a study within
@@ -10,7 +10,6 @@ use super::Coordinator;
 use super::host::Host;
 use crate::cluster::event_log::EventKind;
 use crate::cluster::record::StudyId;
-use crate::compat::Feature;
 use crate::engine::{Engine, SlotWait, Tenant};
 use crate::ids::{NodeId, SlotId, Timestamp, TrialId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +19,6 @@ const REVIEW_MILLIS: u64 = 250;
 
 #[derive(Default)]
 pub(super) struct Preemptions {
-    /// The operator lets every study be preempted.
-    pub(super) is_ordered: bool,
     /// A node on which processes leave for a trial of this study, and others could take their place first.
     pub(super) reservation: Option<(StudyId, NodeId)>,
     /// As of the last review.
@@ -51,10 +48,7 @@ impl Coordinator {
     /// `shares` is empty if a study has the cluster to itself.
     pub(super) fn review_preemptions(&mut self, shares: BTreeMap<StudyId, usize>) {
         let is_unshared = shares.is_empty() && self.preemptions.shares.is_empty();
-        if is_unshared
-            || self.now < self.preemptions.next_review
-            || self.record_format < Feature::Preemption.format()
-        {
+        if is_unshared || self.now < self.preemptions.next_review {
             return;
         }
         (self.preemptions.shares, self.preemptions.next_review) =
@@ -100,11 +94,11 @@ impl Coordinator {
             hosts.sort_by_cached_key(|(node, host)| {
                 let occupants = self.occupants(*node, host);
                 let first = self.candidates(id, &occupants).first().map(|(.., it)| preference(it));
-                (!self.has_room(id, host, &occupants), first)
+                (!self.has_capacity(id, host, &occupants), first)
             });
             for floor in [Floor::Share, Floor::OneSlot, Floor::Nothing] {
                 for &(node, host) in &hosts {
-                    while needed > 0 && self.make_room(id, (node, host), floor, &mut plan) {
+                    while needed > 0 && self.free_capacity(id, (node, host), floor, &mut plan) {
                         needed -= 1;
                     }
                 }
@@ -119,7 +113,7 @@ impl Coordinator {
     }
 
     /// Whether a trial of a study has a slot and its resources beside these occupants.
-    pub(super) fn has_room(
+    pub(super) fn has_capacity(
         &self,
         id: StudyId,
         host: &Host,
@@ -137,8 +131,7 @@ impl Coordinator {
         study: StudyId,
         slot: SlotId,
     ) -> Option<Result<Tenant, SlotWait>> {
-        let is_ordered = self.preemptions.is_ordered
-            || self.studies.get(claimant)?.study().creation.spec.preempts_all();
+        let is_ordered = self.studies.get(claimant)?.study().creation.spec.preempts_all();
         self.studies.engine(study).filter(|_| study != claimant)?.tenant(slot, is_ordered)
     }
 
@@ -156,7 +149,7 @@ impl Coordinator {
     }
 
     /// Plans one more trial of a study on a node. Returns false, and changes nothing, if too few can leave.
-    fn make_room(
+    fn free_capacity(
         &self,
         id: StudyId,
         (node, host): (NodeId, &Host),
@@ -171,7 +164,7 @@ impl Coordinator {
         };
         let (mut candidates, mut chosen) =
             (self.candidates(id, &occupants).into_iter(), Vec::new());
-        while !self.has_room(id, host, &without(&chosen)) {
+        while !self.has_capacity(id, host, &without(&chosen)) {
             let has_free_slot = without(&chosen).len() < host.slots as usize;
             let floor = if has_free_slot || self.is_confined(id) { floor } else { Floor::Share };
             match candidates
@@ -184,7 +177,7 @@ impl Coordinator {
         // An earlier choice may have had none of the scarce resource.
         for index in (0..chosen.len()).rev() {
             let spared = chosen.remove(index);
-            if !self.has_room(id, host, &without(&chosen)) {
+            if !self.has_capacity(id, host, &without(&chosen)) {
                 chosen.insert(index, spared);
             }
         }

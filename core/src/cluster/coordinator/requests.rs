@@ -51,7 +51,7 @@ impl Coordinator {
         self.reopen(id);
         let selector = self.studies.get(id).and_then(|it| it.study().creation.spec.selector());
         let moves = selector != revised.spec.selector();
-        self.send_to_engine(id, Event::RevisionWanted(revised));
+        self.send_to_engine(id, Event::RevisionRequested(revised));
         if moves {
             self.hosts
                 .nodes()
@@ -98,7 +98,7 @@ impl Coordinator {
         }
         if study.desired_state != wanted {
             study.desired_state = wanted;
-            self.batches.push(ClusterRecord::Wanted { study: id, wanted });
+            self.batches.push(ClusterRecord::StateRequested { study: id, wanted });
         }
         self.send_to_engine(id, event);
     }

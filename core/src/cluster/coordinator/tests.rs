@@ -109,11 +109,11 @@ impl TestCluster {
         node.assigned.clear();
         let report = NodeReport {
             node: id,
-            boot: node.incarnation,
+            incarnation_number: node.incarnation,
             name: format!("node{}", id.0),
             slots: 1,
             numerics: node.class.unwrap_or(CLASS),
-            room: free_bytes,
+            free_bytes,
             held: node.blobs.iter().map(|blob| (*blob, Stamp(0))).collect(),
             draining: false,
             told: Vec::new(),
@@ -129,7 +129,7 @@ impl TestCluster {
         let node = self.nodes.get_mut(&id).unwrap();
         node.alive = false;
         let incarnation = node.incarnation;
-        self.send(ClusterEvent::NodeLeft { node: id, boot: incarnation });
+        self.send(ClusterEvent::NodeLeft { node: id, incarnation_number: incarnation });
     }
 
     /// Submits a study after uploading each data blob to its first holder.

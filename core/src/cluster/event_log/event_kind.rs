@@ -1,16 +1,15 @@
 //! The kinds of entries in the event log, and the text of each.
 //!
-//! To add an event kind: add a variant of [`EventKind`], its identifier in [`EventKind::kind`], its
-//! text in [`fmt::Display`], and what older releases read in [`EventKind::legacy_fallback`].
+//! To add an event kind: add a variant of [`EventKind`], its identifier in [`EventKind::kind`], and
+//! its text in [`fmt::Display`].
 
 use crate::cluster::user::UserRole;
 use crate::ids::{NodeId, Term};
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// Why a node left.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum LeaveReason {
     /// It was drained and has handed over its work.
     #[n(0)]
@@ -27,7 +26,7 @@ pub enum LeaveReason {
 }
 
 /// A change of a member's role.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum MemberChange {
     /// It became a voter.
     #[n(0)]
@@ -41,7 +40,7 @@ pub enum MemberChange {
 }
 
 /// An event in the event log. Names are recorded as they were at the time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum EventKind {
     /// A node joined or restarted.
     #[n(0)]
@@ -51,7 +50,7 @@ pub enum EventKind {
         node: NodeId,
         /// The node's incarnation.
         #[n(1)]
-        boot: u64,
+        incarnation_number: u64,
         /// Its name.
         #[n(2)]
         name: String,
@@ -64,7 +63,7 @@ pub enum EventKind {
         node: NodeId,
         /// The node's incarnation.
         #[n(1)]
-        boot: u64,
+        incarnation_number: u64,
         /// Its name.
         #[n(2)]
         name: String,
@@ -163,11 +162,11 @@ pub enum EventKind {
         name: String,
         /// The user's role; `None` if the user was removed.
         #[n(1)]
-        rights: Option<UserRole>,
+        role: Option<UserRole>,
     },
     /// A study's webhook notification failed.
     #[n(14)]
-    StudyNotTold {
+    WebhookFailed {
         /// Its name.
         #[n(0)]
         study: String,
@@ -269,26 +268,6 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// What a release that predates this variant reads in its place; `None` for the older variants.
-    pub(super) fn legacy_fallback(&self) -> Option<Self> {
-        match self {
-            EventKind::NodeQuarantined { study, .. }
-            | EventKind::NodeReadmitted { study, .. }
-            | EventKind::NodeSlow { study, .. }
-            | EventKind::TrialPreempted { study, .. }
-            | EventKind::CopyCorrupt { study, .. } => {
-                Some(EventKind::DataMoved { study: study.clone() })
-            }
-            EventKind::StudyCleaned { study } => {
-                Some(EventKind::StudyLabelled { study: study.clone() })
-            }
-            EventKind::MirrorChanged { .. } | EventKind::MirrorRestored { .. } => {
-                Some(EventKind::DataMoved { study: "the mirror".to_owned() })
-            }
-            _ => None,
-        }
-    }
-
     /// A stable, machine-readable identifier.
     pub fn kind(&self) -> &'static str {
         match self {
@@ -304,7 +283,7 @@ impl EventKind {
             EventKind::StudyExtended { .. } => "study-extended",
             EventKind::StudyCancelled { .. } => "study-cancelled",
             EventKind::StudyPrioritised { .. } => "study-prioritised",
-            EventKind::StudyNotTold { .. } => "study-not-told",
+            EventKind::WebhookFailed { .. } => "study-not-told",
             EventKind::StudyLabelled { .. } => "study-labelled",
             EventKind::StudyEnqueued { .. } => "study-enqueued",
             EventKind::StudyDeleted { .. } => "study-deleted",
@@ -347,7 +326,7 @@ impl EventKind {
             | EventKind::StudyExtended { study }
             | EventKind::StudyCancelled { study }
             | EventKind::StudyPrioritised { study, .. }
-            | EventKind::StudyNotTold { study, .. }
+            | EventKind::WebhookFailed { study, .. }
             | EventKind::StudyLabelled { study }
             | EventKind::StudyEnqueued { study }
             | EventKind::NodeQuarantined { study, .. }
@@ -392,7 +371,7 @@ impl fmt::Display for EventKind {
             EventKind::StudyPrioritised { study, priority } => {
                 write!(f, "the priority of {study} was set to {priority}")
             }
-            EventKind::StudyNotTold { study, why } => {
+            EventKind::WebhookFailed { study, why } => {
                 write!(f, "run.webhook of {study} failed: {why}")
             }
             EventKind::StudyLabelled { study } => write!(f, "the labels of {study} were changed"),
@@ -427,10 +406,10 @@ impl fmt::Display for EventKind {
                 write!(f, "trial {trial} of {study} is preempted for another study")
             }
             EventKind::StudyDeleted { study } => write!(f, "{study} was deleted"),
-            EventKind::UserChanged { name, rights: Some(rights) } => {
-                write!(f, "{name} has the role {rights}")
+            EventKind::UserChanged { name, role: Some(role) } => {
+                write!(f, "{name} has the role {role}")
             }
-            EventKind::UserChanged { name, rights: None } => {
+            EventKind::UserChanged { name, role: None } => {
                 write!(f, "user {name} was removed")
             }
         }

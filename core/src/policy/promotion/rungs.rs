@@ -85,11 +85,7 @@ pub(super) struct Rungs {
 
 /// The rungs of a study with `auto`, as far as it knows the length of a training.
 pub fn rungs_of(study: &Study) -> Option<Vec<u32>> {
-    let spec = &study.creation.spec;
-    let auto = Auto::of(spec.search.policy)?;
-    if !study.has_legs() {
-        return Some(auto.rungs(spec.budget.epochs).collect());
-    }
+    Auto::of(study.creation.spec.search.policy)?;
     let legs = study.trials.iter().filter_map(|trial| study.legs.of(trial.id));
     let pauses = legs.flat_map(|it| &it.legs).filter_map(|leg| leg.until);
     Some(pauses.collect::<std::collections::BTreeSet<_>>().into_iter().collect())
@@ -107,9 +103,9 @@ pub(super) fn first_rung(study: &Study, auto: Auto, length: u32, startup: f64) -
 }
 
 /// After the first, a rung in the last third of training would save too little.
-fn ladder(first: u32, ratio: u32, length: u32) -> Vec<u32> {
+pub(in crate::policy) fn ladder(first: u32, ratio: u32, length: u32) -> Vec<u32> {
     let next = |rung: &u32| {
-        Some(ratio * rung).filter(|next| u64::from(*next) * 3 <= u64::from(length) * 2)
+        ratio.checked_mul(*rung).filter(|next| u64::from(*next) * 3 <= u64::from(length) * 2)
     };
     std::iter::successors(Some(first).filter(|first| *first < length), next).collect()
 }

@@ -103,27 +103,20 @@ impl Acquisition {
     }
 }
 
-fn prior(data: &TrainingData) -> Prior {
-    if data.is_legacy { Prior::WIDE } else { Prior::SMOOTH }
-}
-
 /// A model of `outputs`, one for each measured point, and its output warping.
 fn fit_costs(axes: &[Axis], data: &TrainingData, outputs: &[f64]) -> (GaussianProcess, Warp) {
     let mut observations =
         Observations { points: data.costs.points.clone(), outputs: outputs.to_vec() };
-    let mut failed = data.failed.as_slice();
-    if !data.is_legacy {
-        let mut sorted = outputs.to_vec();
-        sorted.sort_by(f64::total_cmp);
-        // At least 1, the median, also where most results tie for the best.
-        let poor = sorted[((sorted.len() - 1) as f64 * FAILED_QUANTILE) as usize].max(1.0);
-        for point in std::mem::take(&mut failed).iter() {
-            observations.push(point.clone(), poor);
-        }
+    let mut sorted = outputs.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    // At least 1, the median, also where most results tie for the best.
+    let poor = sorted[((sorted.len() - 1) as f64 * FAILED_QUANTILE) as usize].max(1.0);
+    for point in &data.failed {
+        observations.push(point.clone(), poor);
     }
-    let settings = Hyperparameters::fit(axes, &observations, true, prior(data));
+    let settings = Hyperparameters::fit(axes, &observations, true, Prior::SMOOTH);
     let mut model = GaussianProcess::new(axes, &settings, &observations);
-    for point in failed.iter().chain(&data.pending) {
+    for point in &data.pending {
         model.add(point);
     }
     (model, settings.warp)
@@ -163,8 +156,8 @@ fn fit_feasibility(axes: &[Axis], data: &TrainingData) -> Option<(GaussianProces
     if faults.points.len() < RESULTS_MIN || faults.is_flat() {
         return None;
     }
-    let mut settings = Hyperparameters::fit(axes, faults, false, prior(data));
-    if !data.is_legacy && !data.failed.is_empty() {
+    let mut settings = Hyperparameters::fit(axes, faults, false, Prior::SMOOTH);
+    if !data.failed.is_empty() {
         settings.noise = settings.noise.max(FEASIBILITY_NOISE_MIN);
     }
     Some((GaussianProcess::new(axes, &settings, faults), settings.warp.apply(FEASIBLE_MAX)))

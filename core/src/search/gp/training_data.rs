@@ -2,7 +2,6 @@
 //! infeasibility.
 
 use super::outputs::{infeasibilities, normalise, scalarise};
-use crate::compat::Rule;
 use crate::search::{Ask, History, Measurement, TrialOutcome};
 use crate::space::Point;
 
@@ -37,8 +36,6 @@ pub(super) struct TrainingData {
     pub(super) pending: Vec<Point>,
     /// Whether points have a fidelity coordinate: the epochs trained, 1 for the most.
     pub(super) has_epochs: bool,
-    /// See [`History`].
-    pub(super) is_legacy: bool,
 }
 
 /// A trial that has ended.
@@ -77,11 +74,7 @@ impl TrainingData {
             }
             point
         };
-        let mut data = Self {
-            has_epochs,
-            is_legacy: !ask.history.follows(Rule::AdaptiveSampler),
-            ..Self::default()
-        };
+        let mut data = Self { has_epochs, ..Self::default() };
         for trial in select_trials(&ended).into_iter().map(|at| &ended[at]) {
             let point = with_fidelity(trial.point, trial.epochs);
             if let Some(cost) = trial.cost {
@@ -123,8 +116,7 @@ fn ended<'a>(ask: &Ask<'a>) -> Vec<Ended<'a>> {
     let measured: Vec<&Measurement> =
         ask.history.measured().map(|(_, measured)| measured).collect();
     let costs: Vec<&[f64]> = measured.iter().map(|measured| measured.values.as_slice()).collect();
-    let has_pairs =
-        ask.history.follows(Rule::Hypervolume) && costs.iter().all(|costs| costs.len() == 2);
+    let has_pairs = costs.iter().all(|costs| costs.len() == 2);
     let column = |objective: usize| {
         let costs = costs.iter().filter(|_| has_pairs).map(|costs| costs[objective]);
         normalise(&costs.collect::<Vec<f64>>())

@@ -203,7 +203,7 @@ impl<'a> Accidents<'a> {
         let peers = self.running();
         let process = |index: usize| NodeProcess {
             node: self.world.machines[index].node,
-            boot: index as u64,
+            incarnation_number: index as u64,
         };
         let is_copy = peers.iter().any(|peer| rejoin::is_copy(process(index), process(*peer)));
         let remembered = peers.iter().map(|_| self.acknowledged.get(&node).copied());

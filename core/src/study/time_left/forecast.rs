@@ -146,8 +146,7 @@ impl<'a> Forecast<'a> {
                 ladder(first.unwrap_or(1), eta)
             }
             PolicyKind::Asha { min_epochs, eta } => ladder(min_epochs, eta),
-            PolicyKind::Auto { .. } if self.study.has_legs() => expected_shares(self.study),
-            PolicyKind::Auto { min_epochs, .. } => ladder(min_epochs, 2),
+            PolicyKind::Auto { .. } => expected_shares(self.study),
             PolicyKind::Median { grace_epochs, .. } => {
                 let epochs = grace_epochs.max(1)..self.length;
                 epochs.take(MEDIAN_RUNGS).map(|epoch| (epoch, 0.5)).collect()

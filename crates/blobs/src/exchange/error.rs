@@ -7,7 +7,6 @@ use wallaby_core::ids::Digest;
 
 /// A failed blob transfer.
 #[derive(Debug, Clone, Error)]
-#[non_exhaustive]
 pub enum FetchError {
     /// No source delivered the blob. The bytes received so far are kept for the next attempt.
     #[error("blob {digest} cannot be fetched: {}", together(said))]

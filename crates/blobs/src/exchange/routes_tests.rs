@@ -40,7 +40,7 @@ impl RawClient<'_> {
         let socket = TcpStream::connect(&self.node.address).await.unwrap();
         let tls = self.cluster.identity.http_connector();
         let mut stream = tls.connect(Identity::server_name(), socket).await.unwrap();
-        let common = ["host: node", "wallaby-protocol: 1", "connection: close"];
+        let common = ["host: node", "wallaby-protocol: 14", "connection: close"];
         let headers = common.iter().chain(headers).map(|header| format!("{header}\r\n"));
         let head = format!("{line} HTTP/1.1\r\n{}\r\n", headers.collect::<String>());
         stream.write_all(head.as_bytes()).await.unwrap();
@@ -204,7 +204,7 @@ async fn a_truncated_put_leaves_nothing() {
     let mut stream = tls.connect(Identity::server_name(), socket).await.unwrap();
     let digest = Digest::of(&blob);
     let head = format!(
-        "PUT /v1/blobs/{digest} HTTP/1.1\r\nhost: node\r\nwallaby-protocol: 1\r\n\
+        "PUT /v1/blobs/{digest} HTTP/1.1\r\nhost: node\r\nwallaby-protocol: 14\r\n\
          content-length: 3000000\r\n\r\n"
     );
     stream.write_all(head.as_bytes()).await.unwrap();

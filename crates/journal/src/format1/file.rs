@@ -135,7 +135,7 @@ impl Conversion<'_> {
 
     /// The bootstrap record that a cluster's journal starts with since format 2.
     fn bootstrap_record(&self, voters: u32) -> Option<Vec<u8>> {
-        let record = ClusterRecord::Founded { cluster: CLUSTER, voters, after: None };
+        let record = ClusterRecord::Bootstrapped { cluster: CLUSTER, voters, after: None };
         (self.kind == JournalKind::Node).then(|| record.encode())
     }
 

@@ -11,7 +11,7 @@ use wallaby_core::ids::{
     Digest, Epoch, Fence, NodeId, PartitionId, SlotId, Term, Timestamp, TrialId,
 };
 use wallaby_core::models::FAMILY;
-use wallaby_core::study::FORMAT_1_CLASS;
+use wallaby_core::stored::FORMAT_1_CLASS;
 use wallaby_core::trouble::Others;
 use wallaby_core::value::{Config, Value};
 use wallaby_core::{record, unit};
@@ -97,7 +97,7 @@ impl ClusterRecord {
             Self::Study(study, entry) => New::Study { study, entry: entry.convert()? },
             Self::Placed(study, placement) => New::Placed { study, placement },
             Self::Prioritised(study, priority) => New::Prioritised { study, priority },
-            Self::Wanted(study, wanted) => New::Wanted { study, wanted: wanted.into() },
+            Self::Wanted(study, wanted) => New::StateRequested { study, wanted: wanted.into() },
             Self::Removed(study) => New::Removed { study },
         })
     }
@@ -160,7 +160,7 @@ impl Entry {
                 }
             }
             Record::TrialRolledBack(trial, epoch, visited) => {
-                New::TrialRolledBack { trial, epoch, visited, to_old_replica: None, snapshot: None }
+                New::TrialRolledBack { trial, epoch, visited, snapshot: None }
             }
             Record::TrialEnded(trial, end) => New::TrialEnded { trial, end: end.into() },
             Record::StudyPaused(cause) => New::StudyPaused { cause: cause.into() },

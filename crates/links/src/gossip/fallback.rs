@@ -34,7 +34,8 @@ pub(super) type IncarnationKey = (String, u64);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct OwnState {
     pub(super) name: String,
-    pub(super) boot: u64,
+    #[serde(rename = "boot")]
+    pub(super) incarnation_number: u64,
     /// Chitchat's version of `values`.
     pub(super) version: u64,
     pub(super) values: BTreeMap<String, String>,
@@ -72,7 +73,7 @@ impl Fallback {
 
     /// Records another node's state, from its request or its response.
     pub(super) fn receive(&mut self, now: Instant, state: OwnState) {
-        let key = (state.name.clone(), state.boot);
+        let key = (state.name.clone(), state.incarnation_number);
         let mut received = Received { state, at: now, without_udp_since: Some(now) };
         if let Some(earlier) = self.received.remove(&key) {
             if now < earlier.at + self.alive_for() {
@@ -97,17 +98,19 @@ impl Fallback {
         self.record_heartbeats(now, observations, view);
         self.received.retain(|_, received| now < received.at + REMEMBERED);
         for Received { state, at, .. } in self.received.values() {
-            let is_known = view.version(&state.name, state.boot) == Some(state.version);
+            let is_known =
+                view.version(&state.name, state.incarnation_number) == Some(state.version);
             let direct = Observation {
                 name: state.name.clone(),
-                boot: state.boot,
+                incarnation_number: state.incarnation_number,
                 live: now < *at + self.alive_for(),
                 heartbeat: 0,
                 version: state.version,
                 values: (!is_known).then(|| state.values.clone()),
             };
-            let is_same =
-                |other: &&mut Observation| other.name == state.name && other.boot == state.boot;
+            let is_same = |other: &&mut Observation| {
+                other.name == state.name && other.incarnation_number == state.incarnation_number
+            };
             let Some(observation) = observations.iter_mut().find(is_same) else {
                 observations.push(direct);
                 continue;
@@ -128,7 +131,7 @@ impl Fallback {
     ) {
         let earlier = std::mem::take(&mut self.heartbeats);
         for observation in observations {
-            let key = (observation.name.clone(), observation.boot);
+            let key = (observation.name.clone(), observation.incarnation_number);
             let unchanged = earlier.get(&key).filter(|(last, _)| *last == observation.heartbeat);
             if unchanged.is_none()
                 && let Some(received) = self.received.get_mut(&key)
@@ -152,7 +155,7 @@ impl Fallback {
     ) -> BTreeSet<String> {
         let mut addresses = BTreeSet::new();
         for member in view.expected_peers() {
-            let key = (member.name.clone(), member.boot);
+            let key = (member.name.clone(), member.incarnation_number);
             let is_heard = self
                 .heartbeats
                 .get(&key)
@@ -253,7 +256,7 @@ mod tests {
     impl Node {
         fn new() -> Self {
             let (name, address) = ("a".to_owned(), "a:1".to_owned());
-            let own = Member { name, boot: 1, address, values: BTreeMap::new() };
+            let own = Member { name, incarnation_number: 1, address, values: BTreeMap::new() };
             let view = MembershipView::new(own);
             Self { fallback: Fallback::default(), view, start: Instant::now() }
         }
@@ -265,14 +268,22 @@ mod tests {
         fn hear_by_tcp(&mut self, millis: u64, version: u64) {
             let members = addresses(&["a:1", "b:1", "c:1"]).into_iter().collect();
             let values = values(version);
-            let state = OwnState { name: "b".to_owned(), boot: 1, version, values, members };
+            let state =
+                OwnState { name: "b".to_owned(), incarnation_number: 1, version, values, members };
             self.fallback.receive(self.at(millis), state);
         }
 
         /// Updates the view, and returns the liveness of `b` and the version of its values.
         fn poll(&mut self, millis: u64, live: bool, heartbeat: u64) -> (Liveness, String) {
             let (name, values) = ("b".to_owned(), Some(values(1)));
-            let mut all = vec![Observation { name, boot: 1, live, heartbeat, version: 1, values }];
+            let mut all = vec![Observation {
+                name,
+                incarnation_number: 1,
+                live,
+                heartbeat,
+                version: 1,
+                values,
+            }];
             self.fallback.merge(self.at(millis), &mut all, &self.view);
             self.view.update(self.at(millis), all);
             let (member, liveness) = self.view.members().remove(1);

@@ -18,7 +18,7 @@ const COUNTER_BYTES: usize = 8;
 const TAG_BYTES: usize = 16;
 
 /// How much longer a sealed datagram is than its message.
-pub const OVERHEAD_BYTES: usize =
+pub(crate) const OVERHEAD_BYTES: usize =
     HEADER.len() + NONCE_BYTES + SESSION_BYTES + COUNTER_BYTES + TAG_BYTES;
 
 /// A random id that a sender picks at startup. Counters are scoped to it.

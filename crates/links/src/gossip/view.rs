@@ -11,10 +11,10 @@ use std::{
 use super::{Liveness, Member, MembershipChange};
 
 /// How long a member is suspected without a heartbeat before it counts as left.
-pub const LEFT_AFTER: Duration = Duration::from_millis(750);
+pub(crate) const LEFT_AFTER: Duration = Duration::from_millis(750);
 
 /// How long failure detection is suspended after this process has stalled.
-pub const STALL_GRACE: Duration = Duration::from_secs(2);
+pub(crate) const STALL_GRACE: Duration = Duration::from_secs(2);
 
 /// How long an incarnation must have been gone before one with an *older* number may take its name.
 /// It is longer than the failure detector needs to see that the older one is dead. Incarnation
@@ -37,20 +37,18 @@ pub const NO_UDP_FROM_KEY: &str = "no_udp_from";
 
 /// The key of a node's cluster id.
 pub const CLUSTER_KEY: &str = "cluster";
-/// The key that says whether that cluster is established, with the value [`FOUNDED`].
-pub const FOUNDED_KEY: &str = "founded";
-/// The key of the cluster that this one replaces after a forced recovery.
-pub const AFTER_KEY: &str = "after";
+/// The key that says whether that cluster is established, with the value [`BOOTSTRAPPED`].
+pub const BOOTSTRAPPED_KEY: &str = "founded";
 /// The key of all clusters that this one replaces through a chain of recoveries, separated by commas.
 pub const ANCESTORS_KEY: &str = "ancestors";
-/// The value of [`FOUNDED_KEY`] for an established cluster.
-pub const FOUNDED: &str = "yes";
+/// The value of [`BOOTSTRAPPED_KEY`] for an established cluster.
+pub const BOOTSTRAPPED: &str = "yes";
 
 /// What chitchat currently knows about one incarnation of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Observation {
     pub(crate) name: String,
-    pub(crate) boot: u64,
+    pub(crate) incarnation_number: u64,
     /// Whether the failure detector considers it alive.
     pub(crate) live: bool,
     /// Its latest known heartbeat.
@@ -107,10 +105,13 @@ impl MembershipView {
     }
 
     /// The version of this incarnation's known values, if it is the tracked one.
-    pub(crate) fn version(&self, name: &str, boot: u64) -> Option<u64> {
-        let incarnation =
-            if self.is_own(name, boot) { &self.own } else { self.by_name.get(name)? };
-        (incarnation.member.boot == boot).then_some(incarnation.version)
+    pub(crate) fn version(&self, name: &str, incarnation_number: u64) -> Option<u64> {
+        let incarnation = if self.is_own(name, incarnation_number) {
+            &self.own
+        } else {
+            self.by_name.get(name)?
+        };
+        (incarnation.member.incarnation_number == incarnation_number).then_some(incarnation.version)
     }
 
     /// Suspends failure detection for [`STALL_GRACE`] after this process has stalled, because the
@@ -132,10 +133,10 @@ impl MembershipView {
         members
     }
 
-    pub(crate) fn is_alive(&self, name: &str, boot: u64) -> bool {
-        self.by_name
-            .get(name)
-            .is_some_and(|it| it.member.boot == boot && it.state == MemberState::Alive)
+    pub(crate) fn is_alive(&self, name: &str, incarnation_number: u64) -> bool {
+        self.by_name.get(name).is_some_and(|it| {
+            it.member.incarnation_number == incarnation_number && it.state == MemberState::Alive
+        })
     }
 
     /// Whether any other member is alive.
@@ -168,16 +169,17 @@ impl MembershipView {
             if self.is_of_other_cluster(&observation) {
                 continue;
             }
-            if self.is_own(&observation.name, observation.boot) {
+            if self.is_own(&observation.name, observation.incarnation_number) {
                 if self.own.absorb(observation) {
                     changes.push(MembershipChange::Updated(self.own.member.clone()));
                 }
             } else if observation.name != self.own.member.name {
                 names.entry(observation.name.clone()).or_default().push(observation);
-            } else if !self.name_conflicts.contains_key(&observation.boot)
+            } else if !self.name_conflicts.contains_key(&observation.incarnation_number)
                 && let Some(conflicting) = TrackedMember::from_observation(&observation)
             {
-                self.name_conflicts.insert(observation.boot, conflicting.member.clone());
+                self.name_conflicts
+                    .insert(observation.incarnation_number, conflicting.member.clone());
                 changes.push(MembershipChange::NameConflict(conflicting.member));
             }
         }
@@ -203,7 +205,7 @@ impl MembershipView {
         mut observations: Vec<Observation>,
         changes: &mut Vec<MembershipChange>,
     ) {
-        observations.sort_by_key(|observation| observation.boot);
+        observations.sort_by_key(|observation| observation.incarnation_number);
         let mut entry = match self.by_name.entry(name) {
             Entry::Vacant(vacant) => {
                 let newest =
@@ -217,8 +219,11 @@ impl MembershipView {
             Entry::Occupied(entry) => entry,
         };
         let incarnation = entry.get_mut();
-        let boot = incarnation.member.boot;
-        match observations.iter().position(|observation| observation.boot == boot) {
+        let incarnation_number = incarnation.member.incarnation_number;
+        match observations
+            .iter()
+            .position(|observation| observation.incarnation_number == incarnation_number)
+        {
             Some(index) => {
                 incarnation.advance(now, detects_failures, observations.remove(index), changes)
             }
@@ -237,7 +242,9 @@ impl MembershipView {
     /// names are a separate namespace.
     fn is_of_other_cluster(&self, observation: &Observation) -> bool {
         let held = self.by_name.get(&observation.name);
-        let held = held.filter(|incarnation| incarnation.member.boot == observation.boot);
+        let held = held.filter(|incarnation| {
+            incarnation.member.incarnation_number == observation.incarnation_number
+        });
         let values =
             observation.values.as_ref().or(held.map(|incarnation| &incarnation.member.values));
         let (ours, Some(theirs)) = (&self.own.member.values, values) else { return false };
@@ -250,20 +257,22 @@ impl MembershipView {
             && !replaces(theirs, our_cluster)
     }
 
-    pub(crate) fn is_own(&self, name: &str, boot: u64) -> bool {
-        self.own.member.name == name && self.own.member.boot == boot
+    pub(crate) fn is_own(&self, name: &str, incarnation_number: u64) -> bool {
+        self.own.member.name == name && self.own.member.incarnation_number == incarnation_number
     }
 }
 
-/// Whether a node's cluster replaces `cluster`. Older releases gossip only [`AFTER_KEY`].
+/// Whether a node's cluster replaces `cluster`.
 fn replaces(values: &BTreeMap<String, String>, cluster: &str) -> bool {
-    let lists = [AFTER_KEY, ANCESTORS_KEY].into_iter().filter_map(|key| values.get(key));
-    lists.flat_map(|list| list.split(',')).any(|ancestor| ancestor == cluster)
+    values
+        .get(ANCESTORS_KEY)
+        .is_some_and(|list| list.split(',').any(|ancestor| ancestor == cluster))
 }
 
 /// The cluster that a node belongs to, if it is established.
 fn cluster_of(values: &BTreeMap<String, String>) -> Option<&String> {
-    let is_established = values.get(FOUNDED_KEY).is_some_and(|founded| founded == FOUNDED);
+    let is_established =
+        values.get(BOOTSTRAPPED_KEY).is_some_and(|founded| founded == BOOTSTRAPPED);
     if is_established { values.get(CLUSTER_KEY) } else { None }
 }
 
@@ -276,7 +285,7 @@ impl TrackedMember {
         }
         let member = Member {
             name: observation.name.clone(),
-            boot: observation.boot,
+            incarnation_number: observation.incarnation_number,
             address: String::new(),
             values: BTreeMap::new(),
         };
@@ -325,7 +334,7 @@ impl TrackedMember {
             return self.leave(now, changes);
         }
         let name = self.member.name.clone();
-        let boot = self.member.boot;
+        let incarnation_number = self.member.incarnation_number;
         match (self.state, live) {
             (MemberState::Left { .. }, true) => {
                 self.state = MemberState::Alive;
@@ -335,11 +344,11 @@ impl TrackedMember {
             (MemberState::Left { .. }, false) => return,
             (MemberState::Suspected { .. }, true) => {
                 self.state = MemberState::Alive;
-                changes.push(MembershipChange::Trusted { name, boot });
+                changes.push(MembershipChange::Trusted { name, incarnation_number });
             }
             (MemberState::Alive, false) if detects_failures => {
                 self.state = MemberState::Suspected { since: now };
-                changes.push(MembershipChange::Suspected { name, boot });
+                changes.push(MembershipChange::Suspected { name, incarnation_number });
             }
             (MemberState::Suspected { .. }, false) if has_new_heartbeat => {
                 self.state = MemberState::Suspected { since: now };
@@ -364,7 +373,10 @@ impl TrackedMember {
     }
 
     fn left(&self) -> MembershipChange {
-        MembershipChange::Left { name: self.member.name.clone(), boot: self.member.boot }
+        MembershipChange::Left {
+            name: self.member.name.clone(),
+            incarnation_number: self.member.incarnation_number,
+        }
     }
 
     /// Whether `observation` has the same node id.
@@ -375,7 +387,7 @@ impl TrackedMember {
 
     /// Whether a live `other` with the same name replaces this incarnation.
     fn is_superseded_by(&self, other: &Observation, now: Instant) -> bool {
-        let newer = other.boot > self.member.boot;
+        let newer = other.incarnation_number > self.member.incarnation_number;
         match self.state {
             MemberState::Left { since } => newer || now >= since + OLDER_BOOT_AFTER,
             MemberState::Alive | MemberState::Suspected { .. } => newer && self.is_same_node(other),

@@ -20,43 +20,60 @@ impl Fixture {
     fn liveness(&self, name: &str) -> Option<(u64, Liveness)> {
         let members = self.view.members();
         let found = members.into_iter().find(|(member, _)| member.name == name);
-        found.map(|(member, liveness)| (member.boot, liveness))
+        found.map(|(member, liveness)| (member.incarnation_number, liveness))
     }
 }
 
-fn member(name: &str, boot: u64, values: &[(&str, &str)]) -> Member {
+fn member(name: &str, incarnation_number: u64, values: &[(&str, &str)]) -> Member {
     let values = values.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-    Member { name: name.to_owned(), boot, address: format!("{name}:1"), values: values.collect() }
+    Member {
+        name: name.to_owned(),
+        incarnation_number,
+        address: format!("{name}:1"),
+        values: values.collect(),
+    }
 }
 
-fn observed(name: &str, boot: u64, live: bool, values: &[(&str, &str)]) -> Observation {
-    let mut all = member(name, boot, values).values;
+fn observed(
+    name: &str,
+    incarnation_number: u64,
+    live: bool,
+    values: &[(&str, &str)],
+) -> Observation {
+    let mut all = member(name, incarnation_number, values).values;
     all.insert(ADDRESS_KEY.to_owned(), format!("{name}:1"));
-    Observation { name: name.to_owned(), boot, live, heartbeat: 1, version: 1, values: Some(all) }
+    Observation {
+        name: name.to_owned(),
+        incarnation_number,
+        live,
+        heartbeat: 1,
+        version: 1,
+        values: Some(all),
+    }
 }
 
-fn alive(name: &str, boot: u64) -> Observation {
-    observed(name, boot, true, &[])
+fn alive(name: &str, incarnation_number: u64) -> Observation {
+    observed(name, incarnation_number, true, &[])
 }
 
-fn dead(name: &str, boot: u64) -> Observation {
-    observed(name, boot, false, &[])
+fn dead(name: &str, incarnation_number: u64) -> Observation {
+    observed(name, incarnation_number, false, &[])
 }
 
-fn joined(name: &str, boot: u64) -> MembershipChange {
-    MembershipChange::Joined(member(name, boot, &[]))
+fn joined(name: &str, incarnation_number: u64) -> MembershipChange {
+    MembershipChange::Joined(member(name, incarnation_number, &[]))
 }
 
-fn suspected(name: &str, boot: u64) -> MembershipChange {
-    MembershipChange::Suspected { name: name.to_owned(), boot }
+fn suspected(name: &str, incarnation_number: u64) -> MembershipChange {
+    MembershipChange::Suspected { name: name.to_owned(), incarnation_number }
 }
 
-fn trusted(name: &str, boot: u64) -> MembershipChange {
-    MembershipChange::Trusted { name: name.to_owned(), boot }
+fn trusted(name: &str, incarnation_number: u64) -> MembershipChange {
+    MembershipChange::Trusted { name: name.to_owned(), incarnation_number }
 }
 
-fn left(name: &str, boot: u64) -> MembershipChange {
-    MembershipChange::Left { name: name.to_owned(), boot }
+fn left(name: &str, incarnation_number: u64) -> MembershipChange {
+    MembershipChange::Left { name: name.to_owned(), incarnation_number }
 }
 
 #[test]
@@ -224,10 +241,12 @@ fn other_incarnations_of_the_own_name_are_conflicts_and_not_members() {
 #[test]
 fn live_node_keeps_its_name_unless_it_has_restarted() {
     let mut fixture = Fixture::new();
-    let of = |boot, live, node| observed("a", boot, live, &[(NODE_KEY, node)]);
+    let of = |incarnation_number, live, node| {
+        observed("a", incarnation_number, live, &[(NODE_KEY, node)])
+    };
     fixture.at(0, &[of(5, true, "1")]);
     assert_eq!(fixture.at(10, &[of(5, true, "1"), of(6, true, "2")]), []);
-    let restarted = [MembershipChange::Left { name: "a".to_owned(), boot: 5 }];
+    let restarted = [MembershipChange::Left { name: "a".to_owned(), incarnation_number: 5 }];
     let restarted: Vec<MembershipChange> = restarted
         .into_iter()
         .chain([MembershipChange::Joined(member("a", 7, &[(NODE_KEY, "1")]))])
@@ -249,16 +268,16 @@ fn name_conflict_is_reported_once() {
 
 #[test]
 fn nodes_of_another_cluster_are_ignored_whatever_their_names() {
-    let of = |name, boot, cluster, more: &[(&str, &str)]| {
-        let values = [&[(CLUSTER_KEY, cluster), (FOUNDED_KEY, FOUNDED)], more].concat();
-        observed(name, boot, true, &values)
+    let of = |name, incarnation_number, cluster, more: &[(&str, &str)]| {
+        let values = [&[(CLUSTER_KEY, cluster), (BOOTSTRAPPED_KEY, BOOTSTRAPPED)], more].concat();
+        observed(name, incarnation_number, true, &values)
     };
     let mut fixture = Fixture::new();
     let foreign_nodes = [of("me", 9, "2", &[]), of("a", 9, "2", &[])];
     let joined = |change: &&MembershipChange| matches!(change, MembershipChange::Joined(_));
     let changes = fixture.at(0, &foreign_nodes);
     assert_eq!(changes.iter().filter(joined).count(), 1, "without a cluster it may join them");
-    let me = observed("me", 1, true, &[(CLUSTER_KEY, "1"), (FOUNDED_KEY, FOUNDED)]);
+    let me = observed("me", 1, true, &[(CLUSTER_KEY, "1"), (BOOTSTRAPPED_KEY, BOOTSTRAPPED)]);
     let me = Observation { version: 2, ..me };
     fixture.at(100, &[&[me], &foreign_nodes[..]].concat());
     assert_eq!(fixture.at(200, &[&[of("a", 3, "1", &[])], &foreign_nodes[..]].concat()).len(), 1);
@@ -267,10 +286,10 @@ fn nodes_of_another_cluster_are_ignored_whatever_their_names() {
         Some((3, Liveness::Alive)),
         "an older start, of this cluster"
     );
-    let successor = of("b", 4, "3", &[(AFTER_KEY, "1")]);
+    let successor = of("b", 4, "3", &[(ANCESTORS_KEY, "1")]);
     fixture.at(300, &[of("a", 3, "1", &[]), successor]);
     assert_eq!(fixture.liveness("b"), Some((4, Liveness::Alive)), "it continues this cluster");
-    let descendant = of("b", 5, "4", &[(AFTER_KEY, "3"), (ANCESTORS_KEY, "1,3")]);
+    let descendant = of("b", 5, "4", &[(ANCESTORS_KEY, "1,3")]);
     fixture.at(400, &[of("a", 3, "1", &[]), descendant]);
     assert_eq!(fixture.liveness("b"), Some((5, Liveness::Alive)), "after a second recovery too");
 }

@@ -152,7 +152,7 @@ impl Worker {
         let Setup { args, socket, local_address, advertised, shared, tcp } = setup;
         let mut own = Member {
             name: args.name,
-            boot: args.boot,
+            incarnation_number: args.incarnation_number,
             address: args.advertise,
             values: args.values,
         };
@@ -164,7 +164,7 @@ impl Worker {
             problem.is_ok()
         });
         let transport = SealedTransport::new(socket, args.key, Arc::clone(&shared.rejected));
-        let id = ChitchatId::new(own.name.as_str(), own.boot, advertised);
+        let id = ChitchatId::new(own.name.as_str(), own.incarnation_number, advertised);
         while own.values.len() >= VALUES_MAX
             && let Some((key, _)) = own.values.pop_last()
         {
@@ -250,12 +250,13 @@ impl Worker {
             WorkerCommand::Subscribe(changes) => {
                 for (member, liveness) in self.view.members() {
                     let name = member.name.clone();
-                    let boot = member.boot;
+                    let incarnation_number = member.incarnation_number;
                     if liveness != Liveness::Left {
                         let _ = changes.send(MembershipChange::Joined(member));
                     }
                     if liveness == Liveness::Suspected {
-                        let _ = changes.send(MembershipChange::Suspected { name, boot });
+                        let _ =
+                            changes.send(MembershipChange::Suspected { name, incarnation_number });
                     }
                 }
                 for conflict in self.view.name_conflicts.values().cloned() {
@@ -417,7 +418,7 @@ fn observe(id: &ChitchatId, state: &NodeState, live: bool, view: &MembershipView
     let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     Observation {
         name: id.node_id.to_string(),
-        boot: id.generation_id,
+        incarnation_number: id.generation_id,
         live,
         heartbeat: state.heartbeat().into(),
         version,

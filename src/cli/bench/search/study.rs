@@ -28,7 +28,7 @@ impl SearchArgs {
         let spec = |curves: &Curves, overrides: &[String]| {
             let file = (text.as_str(), &*path.to_string_lossy());
             StudyFile::spec_for_curves(file, overrides, curves, self.restarts)
-                .map_err(Error::Mistakes)
+                .map_err(Error::StudyFile)
         };
         let mut overrides = self.set.clone();
         overrides.extend(self.wall_clock.map(|time| format!("budget.wall_clock={time}s")));

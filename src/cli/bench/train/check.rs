@@ -78,7 +78,7 @@ fn compare(case: &Case, gpus: &Devices, time: Duration) -> Result<Comparison, Un
     };
     Ok(Comparison {
         values: Agreement::of(case, gpus)?,
-        cpu_speed: speed(&Devices::cpu().tuned(true))?,
+        cpu_speed: speed(&Devices::cpu())?,
         gpu_speed: speed(gpus)?,
     })
 }

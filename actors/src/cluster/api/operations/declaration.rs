@@ -113,7 +113,7 @@ impl Operation {
     }
 
     /// Its routes in the nodes' API.
-    pub fn endpoints(self) -> &'static [Endpoint] {
+    pub(crate) fn endpoints(self) -> &'static [Endpoint] {
         self.declaration().endpoints
     }
 
@@ -164,10 +164,10 @@ macro_rules! operations {
 
         $($(
             #[doc = concat!("`", stringify!($method), " ", $path, "`")]
-            pub fn $function<'a>(
+            pub fn $function(
                 $($parameter: impl Display,)*
-                $(body: &'a <$request as RequestBody>::Value,)?
-            ) -> Request<'a, $response> {
+                $(body: &<$request as RequestBody>::Value,)?
+            ) -> Request<$response> {
                 let path = {
                     $(let $parameter = percent_encode(&$parameter);)*
                     format!($path)

@@ -7,29 +7,28 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::marker::PhantomData;
-use wallaby_core::encoding::{Format, Versioned, encode};
+use wallaby_core::encoding::{Versioned, encode};
 
 /// A request whose response body is decoded as `R`.
 #[must_use]
-pub struct Request<'a, R> {
+pub struct Request<R> {
     /// The HTTP method.
     pub method: Method,
     /// The percent-encoded path and query string.
     pub path: String,
     /// The request body.
-    pub body: Body<'a>,
+    pub body: Bytes,
     /// For a change: the command that shows whether it took effect.
     pub verify_command: Option<String>,
     response: PhantomData<fn() -> R>,
 }
 
-impl<'a, R> Request<'a, R> {
+impl<R> Request<R> {
     pub(super) fn new(method: Method, path: String) -> Self {
-        let body = Body::Bytes(Bytes::new());
-        Self { method, path, body, verify_command: None, response: PhantomData }
+        Self { method, path, body: Bytes::new(), verify_command: None, response: PhantomData }
     }
 
-    pub(super) fn with_body(self, body: Body<'a>) -> Self {
+    pub(super) fn with_body(self, body: Bytes) -> Self {
         Self { body, ..self }
     }
 
@@ -46,39 +45,31 @@ impl<'a, R> Request<'a, R> {
     }
 }
 
-/// The body of a [`Request`].
-pub enum Body<'a> {
-    /// The same for every cluster; may be empty.
-    Bytes(Bytes),
-    /// To be encoded in a format that every node of the cluster can decode.
-    Versioned(Box<dyn Fn(Format) -> Vec<u8> + Send + Sync + 'a>),
-}
-
 /// How an endpoint's request is encoded.
 pub trait RequestBody {
     /// What the caller passes.
     type Value;
 
     /// The body that carries `value`.
-    fn encode(value: &Self::Value) -> Body<'_>;
+    fn encode(value: &Self::Value) -> Bytes;
 }
 
 impl<T: Serialize> RequestBody for Json<T> {
     type Value = T;
 
-    fn encode(value: &T) -> Body<'_> {
-        Body::Bytes(serde_json::to_vec(value).expect("request types serialise to JSON").into())
+    fn encode(value: &T) -> Bytes {
+        serde_json::to_vec(value).expect("request types serialise to JSON").into()
     }
 }
 
 /// A body in the journal's versioned binary encoding.
 pub struct Encoded<T>(PhantomData<T>);
 
-impl<T: Versioned + Sync> RequestBody for Encoded<T> {
+impl<T: Versioned> RequestBody for Encoded<T> {
     type Value = T;
 
-    fn encode(value: &T) -> Body<'_> {
-        Body::Versioned(Box::new(move |format| encode(value, format)))
+    fn encode(value: &T) -> Bytes {
+        encode(value).into()
     }
 }
 

@@ -49,11 +49,11 @@ impl TestCluster {
         let draining = false;
         self.send(ClusterEvent::NodeReported(NodeReport {
             node,
-            boot: incarnation,
+            incarnation_number: incarnation,
             name,
             slots,
             numerics,
-            room: free_bytes,
+            free_bytes,
             held,
             draining,
             told,
@@ -129,7 +129,8 @@ fn data_too_large_for_every_compatible_node_is_reported_with_both_sizes() {
     // The validation rows are copied there too.
     cluster.join_with_free_bytes(NodeId(6), 130);
     cluster.wait(LONG_MILLIS);
-    let stuck = StallCause::NoRoomForData { data: "partition 0".to_owned(), bytes: 100, room: 30 };
+    let stuck =
+        StallCause::NoSpaceForData { data: "partition 0".to_owned(), bytes: 100, free_bytes: 30 };
     assert_eq!(cluster.coordinator.causes(study)[0], stuck);
 }
 

@@ -125,7 +125,12 @@ fn only_a_node_that_announces_its_handover_is_logged_as_drained() {
         cluster.send(ClusterEvent::NodeDraining(OLD));
         wait(&mut cluster, 2);
         assert!(cluster.coordinator.is_drained(OLD));
-        let left = |why| EventKind::NodeLeft { node: OLD, boot: 1, name: "node1".to_owned(), why };
+        let left = |why| EventKind::NodeLeft {
+            node: OLD,
+            incarnation_number: 1,
+            name: "node1".to_owned(),
+            why,
+        };
         for why in reasons {
             cluster.send(ClusterEvent::Happened(left(*why), None));
         }

@@ -16,8 +16,12 @@ impl TestCluster {
     fn lose(&mut self, id: NodeId) {
         let incarnation = self.nodes[&id].incarnation;
         let name = format!("node{}", id.0);
-        let left =
-            EventKind::NodeLeft { node: id, boot: incarnation, name, why: LeaveReason::Silent };
+        let left = EventKind::NodeLeft {
+            node: id,
+            incarnation_number: incarnation,
+            name,
+            why: LeaveReason::Silent,
+        };
         self.send(ClusterEvent::Happened(left, None));
         self.kill(id);
     }
@@ -92,11 +96,8 @@ fn user_request_is_logged_with_its_author_only_if_it_has_an_effect() {
 #[test]
 fn users_are_known_until_they_are_removed() {
     let mut cluster = TestCluster::new(2);
-    let user = User {
-        rights: UserRole::User,
-        token: Digest::of(b"token"),
-        until: crate::ids::Timestamp(1),
-    };
+    let user =
+        User { role: UserRole::User, token: Digest::of(b"token"), until: crate::ids::Timestamp(1) };
     let by = Author::new("eve@desk", "10.0.0.8");
     for (user, known) in [(Some(user), 1), (None, 0)] {
         let event = Box::new(ClusterEvent::UserSet { name: "ann".to_owned(), user });

@@ -47,7 +47,7 @@ fn drained_nodes_hand_over_all_of_an_ended_study() {
 
     let mut budget = cluster.catalog.study(study).unwrap().study.creation.spec.budget;
     budget.trials = Some(14);
-    cluster.send(ClusterEvent::Study { study, event: Event::BudgetWanted(budget) });
+    cluster.send(ClusterEvent::Study { study, event: Event::BudgetRequested(budget) });
     cluster.finish();
     assert_eq!(cluster.last_checkpoints(study), baseline_checkpoints(14, 4));
 }
@@ -102,15 +102,6 @@ fn a_draining_node_stays_until_the_removal_of_its_study_is_durable() {
     cluster.coordinator.handle(Timestamp(cluster.now), later);
     assert!(!cluster.coordinator.is_durable());
     assert!(cluster.coordinator.may_leave(NodeId(1)), "later decisions are not waited for");
-}
-
-#[test]
-fn a_drain_beside_an_older_release_warns() {
-    let (mut cluster, _) = ended_study(2);
-    assert_eq!(cluster.coordinator.drain_warnings(NodeId(1)), Vec::<String>::new());
-    cluster.coordinator.set_record_format(crate::encoding::Format::V3);
-    let warnings = cluster.coordinator.drain_warnings(NodeId(1));
-    assert!(matches!(&warnings[..], [only] if only.contains("older release")), "{warnings:?}");
 }
 
 #[test]

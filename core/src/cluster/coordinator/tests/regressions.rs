@@ -22,11 +22,11 @@ fn report(cluster: &TestCluster, id: NodeId, incarnation: u64, name: &str) -> Cl
         .map(|node| node.blobs.iter().map(|blob| (*blob, Stamp(0))).collect());
     ClusterEvent::NodeReported(NodeReport {
         node: id,
-        boot: incarnation,
+        incarnation_number: incarnation,
         name: name.to_owned(),
         slots: 1,
         numerics: CLASS,
-        room: 1 << 30,
+        free_bytes: 1 << 30,
         held: held.unwrap_or_default(),
         draining: false,
         told: Vec::new(),
@@ -110,7 +110,10 @@ fn duplicate_arrival_does_not_resurrect_a_released_checkpoint() {
     cluster.coordinator.release(state);
     cluster.send(arrival.clone());
     assert!(cluster.coordinator.holders(&state).is_empty());
-    cluster.send(ClusterEvent::NodeLeft { node, boot: cluster.nodes[&node].incarnation });
+    cluster.send(ClusterEvent::NodeLeft {
+        node,
+        incarnation_number: cluster.nodes[&node].incarnation,
+    });
     let back = report(&cluster, node, cluster.nodes[&node].incarnation, "node1");
     cluster.send(back);
     cluster.send(arrival);

@@ -118,7 +118,7 @@ fn ended_study_resumes_when_its_budget_is_raised() {
     cluster.finish();
     let mut budget = cluster.catalog.study(study).unwrap().study.creation.spec.budget;
     budget.trials = Some(6);
-    cluster.send(ClusterEvent::Study { study, event: Event::BudgetWanted(budget) });
+    cluster.send(ClusterEvent::Study { study, event: Event::BudgetRequested(budget) });
     assert!(!cluster.ended());
     cluster.finish();
     assert_eq!(cluster.last_checkpoints(study), baseline_checkpoints(6, 4));
@@ -181,7 +181,7 @@ fn a_checkpoint_is_needed_until_the_rollback_that_abandons_it_is_durable() {
     }
     let state = cluster.last_checkpoints(study)[0].unwrap();
     let [node] = cluster.coordinator.holders(&state)[..] else { panic!("it has a replica") };
-    let event = ClusterEvent::NodeLeft { node, boot: 1 };
+    let event = ClusterEvent::NodeLeft { node, incarnation_number: 1 };
     let (tickets, _) = send_without_journal(&mut cluster, event);
     assert!(!cluster.coordinator.studies.need(&state), "the trial has rolled back");
     assert!(cluster.coordinator.is_needed(&state));

@@ -230,11 +230,11 @@ fn a_node_of_another_numerics_class_runs_nothing() {
     let study = cluster.submit("study", 4, 4, DEFAULT_PRIORITY);
     let report = NodeReport {
         node: NodeId(5),
-        boot: 1,
+        incarnation_number: 1,
         name: "other".to_owned(),
         slots: 4,
         numerics: Digest([8; 32]),
-        room: 1 << 30,
+        free_bytes: 1 << 30,
         held: Vec::new(),
         draining: false,
         told: Vec::new(),

@@ -85,11 +85,11 @@ impl CoordinatorPair {
         let held = self.nodes[&node].iter().map(|(blob, stamp)| (*blob, *stamp)).collect();
         let report = NodeReport {
             node,
-            boot: self.incarnation,
+            incarnation_number: self.incarnation,
             name: format!("node{}", node.0),
             slots: 1 + node.0 as u32 % 2,
             numerics: CLASS,
-            room: 1 << 30,
+            free_bytes: 1 << 30,
             held,
             draining: false,
             told: Vec::new(),
@@ -110,7 +110,7 @@ impl CoordinatorPair {
             self.schedule(at + millis, ClusterEvent::NodeTrusted(node));
         } else if self.restarted.insert(node) {
             // At most once per node, so that its incarnations are consecutive.
-            self.schedule(at, ClusterEvent::NodeLeft { node, boot: 1 });
+            self.schedule(at, ClusterEvent::NodeLeft { node, incarnation_number: 1 });
             self.incarnation = 2;
             self.join(node, at + millis);
             self.incarnation = 1;

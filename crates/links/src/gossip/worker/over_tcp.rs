@@ -79,7 +79,7 @@ impl Worker {
 
     fn receive(&mut self, theirs: OwnState) {
         // A seed may be another address of this node.
-        if !self.view.is_own(&theirs.name, theirs.boot) {
+        if !self.view.is_own(&theirs.name, theirs.incarnation_number) {
             self.fallback.receive(Instant::now(), theirs);
         }
     }
@@ -92,7 +92,7 @@ impl Worker {
         let values = state.key_values().map(|(key, value)| (key.to_owned(), value.to_owned()));
         OwnState {
             name: id.node_id.to_string(),
-            boot: id.generation_id,
+            incarnation_number: id.generation_id,
             version: state.max_version(),
             values: values.collect(),
             members: self.view.live_addresses(),

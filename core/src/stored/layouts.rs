@@ -7,7 +7,7 @@ use super::format2::Layout::{
 const NO_FIELDS: &[Layout] = &[];
 
 pub(super) const VALUE: Layout = Enum(&[&[Bool], &[Int], &[Float], &[Text], &[List(&Value)]]);
-pub(super) const CONFIG: Layout = Map(&Text, &Value);
+const CONFIG: Layout = Map(&Text, &Value);
 
 const SCALE: Layout = Enum(&[&[], &[], &[Float]]);
 const DOMAIN: Layout = Enum(&[
@@ -53,7 +53,7 @@ const SPEC: Layout = Struct(&[
 ]);
 const BLOB: Layout = Struct(&[Digest, Uint, Uint]);
 const MANIFEST: Layout = Struct(&[List(&BLOB), BLOB, Optional(&BLOB), Text]);
-pub(super) const CREATION: Layout = Struct(&[SPEC, MANIFEST, Text, Digest]);
+const CREATION: Layout = Struct(&[SPEC, MANIFEST, Text, Digest]);
 
 const PAIR: Layout = Struct(&[Uint, Uint]);
 const SLOT: Layout = PAIR;
@@ -88,7 +88,7 @@ const RECORD: Layout = Enum(&[
     &[],                                              // StudyResumed
     &[Enum(&[NO_FIELDS; 5])],                         // StudyEnded
 ]);
-pub(super) const ENTRY: Layout = Struct(&[Uint, RECORD]);
+pub(crate) const ENTRY: Layout = Struct(&[Uint, RECORD]);
 
 const ROLE: Layout = Enum(&[NO_FIELDS; 3]);
 const EVENT_KIND: Layout = Enum(&[
@@ -106,72 +106,24 @@ const EVENT_KIND: Layout = Enum(&[
     &[Text, Uint],                              // StudyPrioritised
     &[Text],                                    // StudyDeleted
     &[Text, Optional(&ROLE)],                   // UserChanged
-    &[Text, Text],                              // StudyNotTold
+    &[Text, Text],                              // WebhookFailed
     &[Text],                                    // StudyEnqueued
     &[Text],                                    // StudyLabelled
 ]);
 const EVENT_LOG_ENTRY: Layout =
     Struct(&[Uint, Uint, EVENT_KIND, Optional(&Struct(&[Text, Text])), Uint]);
 const LABEL: Layout = Struct(&[Text, Text, List(&Text), Bool, Map(&Uint, &Text)]);
-pub(super) const CLUSTER_RECORD: Layout = Enum(&[
-    &[Uint, Uint, Optional(&Uint)],                    // Founded
+pub(crate) const CLUSTER_RECORD: Layout = Enum(&[
+    &[Uint, Uint, Optional(&Uint)],                    // Bootstrapped
     &[Uint, Text, Uint],                               // NodeNamed
     &[Enum(&[&[Uint], &[Uint], &[Uint], &[Uint]])],    // MembersOrdered
     &[Uint, ENTRY],                                    // Study
     &[Uint, List(&List(&Uint))],                       // Placed
     &[Uint, Uint],                                     // Prioritised
-    &[Uint, Enum(&[NO_FIELDS; 3])],                    // Wanted
+    &[Uint, Enum(&[NO_FIELDS; 3])],                    // StateRequested
     &[Uint],                                           // Removed
-    &[EVENT_LOG_ENTRY],                                // Noted
+    &[EVENT_LOG_ENTRY],                                // Logged
     &[Text, Optional(&Struct(&[ROLE, Digest, Uint]))], // UserSet
     &[Uint, LABEL],                                    // Labelled
-    &[Uint, Uint],                                     // Told
+    &[Uint, Uint],                                     // Notified
 ]);
-
-const ATTEMPT: Layout = Struct(&[SLOT, UNIT, FENCE, Optional(&Digest)]);
-pub(super) const UNIT_NOTE: Layout = Struct(&[Uint, ATTEMPT]);
-pub(super) const EVENT: Layout = Enum(&[
-    &[Uint, Uint, Struct(&[Uint, Map(&Uint, &Uint), Bool])], // NodeJoined
-    &[Uint],                                                 // NodeSuspected
-    &[Uint],                                                 // NodeTrusted
-    &[Uint],                                                 // NodeDraining
-    &[Uint, Uint],                                           // NodeLeft
-    &[SLOT],                                                 // SlotLost
-    &[Uint, Digest],                                         // StateStored
-    &[ATTEMPT],                                              // UnitRunning
-    &[ATTEMPT, OUTPUT],                                      // UnitFinished
-    &[ATTEMPT, FAILURE],                                     // UnitFailed
-    &[Uint],                                                 // Appended
-    &[],                                                     // PauseRequested
-    &[],                                                     // ResumeRequested
-    &[],                                                     // CancelRequested
-    &[CONFIG],                                               // ConfigWanted
-    &[BUDGET],                                               // BudgetWanted
-    &[],                                                     // Ticked
-]);
-
-const START: Layout = Struct(&[ATTEMPT, Optional(&Uint), CONFIG, Bool]);
-const LEADER_MESSAGE: Layout = Enum(&[
-    &[],                                // Report
-    &[Uint, START, List(&Uint), Uint],  // Start
-    &[Uint, ATTEMPT],                   // Stop
-    &[Digest, List(&Uint), Bool, Bool], // Copy
-    &[Digest, Uint],                    // Release
-    &[],                                // Drain
-    &[],                                // Leave
-]);
-const HELD: Layout = List(&Struct(&[Digest, Uint]));
-const REPORT: Layout =
-    Struct(&[Uint, Uint, Text, Uint, Digest, Uint, HELD, Bool, List(&Struct(&[Uint, EVENT]))]);
-const NODE_MESSAGE: Layout = Enum(&[
-    &[REPORT, Bool],                 // Report
-    &[HELD, Bool],                   // Holds
-    &[Uint, EVENT, Optional(&Uint)], // Told
-    &[Digest, Uint, Uint],           // Arrived
-    &[Digest, Text],                 // Missed
-    &[SLOT],                         // SlotLost
-    &[],                             // WantsToDrain
-    &[Uint],                         // Beat
-]);
-pub(super) const MESSAGE: Layout =
-    Enum(&[&[Uint, LEADER_MESSAGE], &[Uint, Uint], &[Uint, NODE_MESSAGE]]);
