@@ -234,7 +234,7 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "trainings",
-                "The total training, as a number of full-length trials. A pruned trial uses only a part of one, so more trials run; default: 20, unless `trials` or another policy than `auto` is set",
+                "The total training, as a number of full-length trials. A pruned trial uses only a part of one, so more trials run; default: 20, or 10,000 with a time limit, unless `trials` or another policy than `auto` is set",
             ),
             (
                 "repeats",
@@ -307,7 +307,7 @@ pub const SECTIONS: Sections = &[
             (
                 "device",
                 "The training device: the CPU, GPUs through WebGPU or CUDA, or `auto` for the \
-                 best available, which is the default; on a cluster, built-in models use only nodes with the device that you name",
+                 best available, which is the default for built-in networks; on a cluster, built-in models use only nodes with the device that you name",
             ),
             ("order", "The order in which a trial visits the partitions"),
             (
