@@ -27,7 +27,12 @@ fn beside_noise(cell: impl Fn(usize) -> String) -> String {
 
 fn predict(plan: &DataPlan, text: &str) -> Result<Unlabelled, DataError> {
     let folder = crate::testing::Folder::with(&[("new.csv", text.as_bytes())]);
-    folder.source("new.csv").read_unlabelled(&plan.transform, &plan.problem, &[])
+    folder.source("new.csv").read_unlabelled(
+        &Default::default(),
+        &plan.transform,
+        &plan.problem,
+        &[],
+    )
 }
 
 fn by_time(spec: &mut DataSpec) {

@@ -34,7 +34,7 @@ pub use cell::{Notation, Spelling, is_date_form};
 pub use column_ref::ColumnRef;
 pub use error::DataError;
 pub use inference::pass::ProgressCallback;
-pub use metric::{METRICS, Metric, more_is_better};
+pub use metric::{METRICS, Metric};
 pub use partition::file_format::PartitionError;
 pub use partition::folds::Folds;
 pub use partition::partition_rows::{PartitionRows, RowsLost};

@@ -116,11 +116,6 @@ impl Problem {
     }
 }
 
-/// Whether the named metric is maximised. False for an unknown name.
-pub fn more_is_better(metric: &str) -> bool {
-    METRICS.iter().any(|candidate| candidate.name == metric && candidate.more_is_better)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

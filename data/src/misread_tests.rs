@@ -36,7 +36,7 @@ fn predict_as(
     let mut overrides = ParseOverrides::default();
     configure(&mut source, &mut overrides);
     source
-        .read_unlabelled_with(&overrides, &plan.transform, &plan.problem, &[])
+        .read_unlabelled(&overrides, &plan.transform, &plan.problem, &[])
         .map_err(|error| error.to_string())
 }
 
@@ -315,7 +315,7 @@ fn version_1_transform_still_ignores_alpha() {
     let pixels = |plan: &DataPlan| {
         folder
             .source("p/1/7.png")
-            .read_unlabelled(&plan.transform, &plan.problem, &[])
+            .read_unlabelled(&Default::default(), &plan.transform, &plan.problem, &[])
             .unwrap()
             .rows
             .pixels

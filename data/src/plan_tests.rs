@@ -196,11 +196,14 @@ fn prediction_rows_are_encoded_as_in_training() {
     std::fs::write(&path, "colour,id,a\ngreen,x7,3\nyellow,x8,\n").unwrap();
     let source = Source { path: path.display().to_string(), ..Source::default() };
     let keep = [ColumnRef::Name("id".to_owned())];
-    let read = source.read_unlabelled(&plan.transform, &plan.problem, &keep).unwrap();
+    let read =
+        source.read_unlabelled(&Default::default(), &plan.transform, &plan.problem, &keep).unwrap();
     assert_eq!(read.kept, [("id".to_owned(), vec!["x7".to_owned(), "x8".to_owned()])]);
     assert_eq!((read.rows.rows(), read.rows.categories), (2, vec![1, 0]), "yellow is unknown");
     std::fs::write(&path, "id,a\nx,1\n").unwrap();
-    let error = source.read_unlabelled(&plan.transform, &plan.problem, &[]).unwrap_err();
+    let error = source
+        .read_unlabelled(&Default::default(), &plan.transform, &plan.problem, &[])
+        .unwrap_err();
     assert!(error.to_string().contains("no column colour"), "{error}");
 }
 
@@ -289,7 +292,9 @@ fn series_rows_to_predict_may_come_in_any_order() {
     let path = folder.path().join("new.csv").display().to_string();
     let backwards: String = (0..8).rev().map(|row| line(row) + "\n").collect();
     std::fs::write(&path, format!("shop,day,y\n{backwards}")).unwrap();
-    let read = Source::at(&path).read_unlabelled(&plan.transform, &plan.problem, &[]).unwrap();
+    let read = Source::at(&path)
+        .read_unlabelled(&Default::default(), &plan.transform, &plan.problem, &[])
+        .unwrap();
     let width = read.rows.width.numbers;
     let windows: Vec<Vec<f32>> = (0..read.rows.rows())
         .map(|row| {

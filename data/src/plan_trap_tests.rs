@@ -14,7 +14,7 @@ fn read(plan: &DataPlan, folder: &Path, name: &str, text: &str) -> Result<Unlabe
     let path = folder.join(name);
     std::fs::write(&path, text).unwrap();
     let source = Source::at(&path.display().to_string());
-    source.read_unlabelled(&plan.transform, &plan.problem, &[])
+    source.read_unlabelled(&Default::default(), &plan.transform, &plan.problem, &[])
 }
 
 fn plan_error(text: &str, change: impl Fn(&mut DataSpec)) -> String {

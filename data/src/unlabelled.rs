@@ -75,24 +75,11 @@ impl Unlabelled {
 
 impl Source {
     /// Reads rows to predict. Columns are matched by name if both files have names, otherwise by
-    /// position. The `keep` columns are returned unchanged.
+    /// position. The `keep` columns are returned unchanged. `overrides` has settings for this file.
     ///
     /// # Errors
     /// Columns are missing, or cells cannot be used (all are reported together).
     pub fn read_unlabelled(
-        &self,
-        transform: &Transform,
-        problem: &Problem,
-        keep: &[ColumnRef],
-    ) -> Result<Unlabelled, DataError> {
-        self.read_unlabelled_with(&ParseOverrides::default(), transform, problem, keep)
-    }
-
-    /// As [`Source::read_unlabelled`], with settings for this file.
-    ///
-    /// # Errors
-    /// As [`Source::read_unlabelled`].
-    pub fn read_unlabelled_with(
         &self,
         overrides: &ParseOverrides,
         transform: &Transform,

@@ -149,7 +149,7 @@ fn train(bytes: &[u8]) -> (DataPlan, Vec<[u8; 32]>) {
 
 fn predict(plan: &DataPlan, bytes: &[u8]) -> Result<Partition, String> {
     let (_folder, source) = file("new.csv", bytes);
-    let read = source.read_unlabelled(&plan.transform, &plan.problem, &[]);
+    let read = source.read_unlabelled(&Default::default(), &plan.transform, &plan.problem, &[]);
     read.map(|unlabelled| unlabelled.rows).map_err(|error| error.to_string())
 }
 

@@ -5,8 +5,8 @@ use crate::error::{Code, Error};
 use clap::{Args, Subcommand};
 use serde_json::Value as Json;
 use wallaby_core::value::{Config, Value};
+use wallaby_programs::template::quoted;
 use wallaby_train::conformance::check_worker;
-use wallaby_train::program::quoted;
 
 /// Tools for developing your own worker
 #[derive(Debug, Args)]

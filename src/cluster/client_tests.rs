@@ -276,7 +276,7 @@ fn node_with_mark(secret: &Secret, mark: Option<Leaderless>, voter: &str) -> (Po
     let nodes = serde_json::json!([{
         "id": 1, "name": "a", "role": "voter", "pid": 1, "slots": 1, "api": voter, "state": "left",
         "boot": 1, "version": "", "partitions": 0, "running": 0, "numerics": "", "bytes": 0,
-        "memory": 0,
+        "memory": 0, "is_lost": false, "labels": {}, "shares_account": false, "problems": [],
     }]);
     let header = axum::response::AppendHeaders(mark.map(|m| (LEADERLESS_HEADER, m.to_string())));
     let status = if mark.is_some() { Status::CONFLICT } else { Status::OK };

@@ -318,7 +318,7 @@ fn executor_factory(
 ) -> Arc<MakeExecutor> {
     // Missing data comes from other nodes, never from the paths in the study.
     Arc::new(move |creation, blobs, peers| {
-        let executor = if registry.runs_user_code(&creation.spec) {
+        let executor = if creation.spec.workload().is_user_code() {
             programs.as_ref().ok_or(NO_PROGRAMS)?.execution(
                 site.clone(),
                 creation,

@@ -12,7 +12,7 @@ use crate::study_file::{is_imbalanced, search_summary};
 use wallaby_core::value::Value;
 use wallaby_data::diagnostic::counted;
 use wallaby_data::{ColumnSummary, Problem, Task};
-use wallaby_train::program::FOLDER;
+use wallaby_programs::FOLDER;
 
 /// Above this many columns, adjacent columns with the same encoding share a line.
 const LINES_MAX: usize = 40;

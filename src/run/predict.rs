@@ -79,7 +79,7 @@ impl PredictionInput {
         let stated = ParseOverrides { trained_decimal: study.decimal, ..self.stated.clone() };
         let _input = input.retain_input()?;
         let read = |source: &Source| {
-            source.read_unlabelled_with(&stated, &facts.transform, &facts.problem, keep)
+            source.read_unlabelled(&stated, &facts.transform, &facts.problem, keep)
         };
         let rows = match read(&inherited) {
             Err(first) if inherited != inferred => read(&inferred).map_err(|second| match first {

@@ -21,8 +21,8 @@ use wallaby_core::search::LagRule;
 use wallaby_core::space::{Domain, Scale};
 use wallaby_core::spec::{self, Inputs};
 use wallaby_core::value::Value;
+use wallaby_programs::FOLDER;
 use wallaby_train::SCHEDULE_EPOCHS;
-use wallaby_train::program::FOLDER;
 
 impl StudyFile {
     /// The whole effective study as JSON, for the journal. [`StudyFile::parse`] of it gives the

@@ -13,8 +13,8 @@ use wallaby_core::parameter::{Accepts, Parameter, complete};
 use wallaby_core::space::{Condition, Domain, Space};
 use wallaby_core::value::{Config, Value};
 use wallaby_core::workload::ProgramKind;
+use wallaby_programs::FOLDER;
 use wallaby_train::Declared;
-use wallaby_train::program::FOLDER;
 
 const FAMILY_DEFAULT: &str = "mlp";
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use wallaby_core::record::{JournalEntry, Record, TrialEnd};
 use wallaby_core::study::{Phase, Study};
 use wallaby_core::value::Config;
-use wallaby_train::program::is_about_program;
+use wallaby_programs::is_about_program;
 
 /// The environment variable with the server's URL, as for MLflow's own clients.
 pub(crate) const TRACKING_URI: &str = "MLFLOW_TRACKING_URI";

@@ -5,7 +5,6 @@ use crate::{Cache, Device, DeviceKind, Hosting, Progress, UnitError};
 use std::collections::BTreeMap;
 use wallaby_core::ids::Digest;
 use wallaby_core::parameter::{Parameter, complete};
-use wallaby_core::program::ProgramOutput;
 use wallaby_core::seed::Seed;
 use wallaby_core::value::Config;
 use wallaby_data::{PartitionRows, Problem};
@@ -36,20 +35,15 @@ pub trait Family: Send + Sync {
         false
     }
 
-    /// The parameter that names the user's program, if a program does the training. Such a family
-    /// cannot share a study with others.
+    /// The parameter that names the user's program, if a program does the training. Only built-in
+    /// families have one.
+    #[doc(hidden)]
     fn program(&self) -> Option<&'static str> {
         None
     }
 
-    /// Whether this is one of Wallaby's own program families, whose studies run directly on the
-    /// executors of `wallaby_programs`. A family that wraps one is not, so its methods are called.
-    #[doc(hidden)]
-    fn is_built_in_program(&self) -> bool {
-        false
-    }
-
     /// Whether that program loads its own data and reports its own metrics.
+    #[doc(hidden)]
     fn reads_own_data(&self) -> bool {
         false
     }
@@ -90,19 +84,6 @@ pub trait Family: Send + Sync {
     /// # Errors
     /// See [`UnitError`]. A panic is for the caller to catch.
     fn train(&self, unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, UnitError>;
-
-    /// [`Family::train`], with what the scheduler must know about a user's process.
-    ///
-    /// # Errors
-    /// See [`UnitError`].
-    #[doc(hidden)]
-    fn train_with_output(
-        &self,
-        unit: &Unit<'_>,
-        partition: &dyn PartitionRows,
-    ) -> Result<(Trained, Option<ProgramOutput>), UnitError> {
-        Ok((self.train(unit, partition)?, None))
-    }
 
     /// The metrics of the checkpoint over the partition, in its scaled units.
     ///

@@ -19,7 +19,7 @@ mod folded;
 mod kernels;
 mod networks;
 mod optimization;
-pub mod program;
+mod program;
 pub mod registry;
 pub mod scoring;
 pub mod settings;

@@ -1,42 +1,31 @@
 //! The only part of this crate that knows `wallaby_programs`.
 //!
-//! User code is declared by [`ProgramKind`], and runs on that crate's executors. [`Program`] and
-//! [`Workers`] show it as a [`Family`], for the registry and for users' own
-//! families that wrap one. `hosted` hands a study's data to those executors.
+//! User code runs on that crate's executors. [`Program`] declares its settings to the registry, and
+//! [`Workers`] lets the conformance check train a worker. `hosted` hands a study's data to the executors.
 
 pub(crate) mod hosted;
 mod workers;
 
+use crate::UnitError;
 use crate::family::{Family, Metrics, Trained, Unit};
-use crate::settings::Settings;
-use crate::{SCHEDULE_EPOCHS, UnitError};
 use wallaby_core::parameter::Parameter;
-use wallaby_core::program::ProgramOutput;
 use wallaby_core::workload::ProgramKind;
 use wallaby_data::{PartitionRows, Problem, Task};
-use wallaby_programs::checkpoint::Checkpoint;
-pub(crate) use wallaby_programs::executor::{CheckpointStream, UnitData};
-pub use wallaby_programs::template::quoted;
-pub(crate) use wallaby_programs::{Checkpoints, Error};
-pub use wallaby_programs::{FOLDER, Hosting, is_about_program, is_inside};
-use wallaby_programs::{Job, trial};
+use wallaby_programs::Error;
+pub use wallaby_programs::Hosting;
 pub(crate) use workers::Workers;
 pub use workers::{described, described_with};
 
-/// A family whose trials are processes.
+/// The declaration of one kind of user code.
 #[derive(Debug)]
 pub(crate) struct Program {
     pub(crate) kind: ProgramKind,
 }
 
-fn with_job<T>(
-    unit: &Unit<'_>,
-    run: impl FnOnce(&Job<'_>) -> Result<T, Error>,
-) -> Result<T, UnitError> {
-    let progress = unit.progress;
-    let heartbeat =
-        &|is_active| if is_active { progress.heartbeat() } else { progress.check_stop() }.is_ok();
-    Ok(run(&Job { config: unit.config, seed: unit.trial_seed, hosting: unit.hosting, heartbeat })?)
+impl Program {
+    fn not_trained_here(&self) -> UnitError {
+        Error::Failed(format!("a {} runs in a process of its own", self.kind.setting())).into()
+    }
 }
 
 impl Family for Program {
@@ -56,39 +45,24 @@ impl Family for Program {
         Some(self.kind.setting())
     }
 
-    fn is_built_in_program(&self) -> bool {
-        true
-    }
-
     fn reads_own_data(&self) -> bool {
-        true
+        self.kind.is_process_per_trial()
     }
 
     fn takes(&self, problem: &Problem) -> Result<(), UnitError> {
-        if problem.task == Task::Own {
-            return Ok(());
-        }
-        let reason = "reads data of its own, expected a study without [data]".to_owned();
-        Err(UnitError::UnfitInputs { family: self.name(), reason })
+        let reason = match (self.reads_own_data(), problem.task == Task::Own) {
+            (true, false) => "reads data of its own, expected a study without [data]",
+            (false, true) => "learns from the data of a study, expected [data]",
+            _ => return Ok(()),
+        };
+        Err(UnitError::UnfitInputs { family: self.name(), reason: reason.to_owned() })
     }
 
-    fn train(&self, unit: &Unit<'_>, rows: &dyn PartitionRows) -> Result<Trained, UnitError> {
-        self.train_with_output(unit, rows).map(|(trained, _)| trained)
+    fn train(&self, _: &Unit<'_>, _: &dyn PartitionRows) -> Result<Trained, UnitError> {
+        Err(self.not_trained_here())
     }
 
-    fn train_with_output(
-        &self,
-        unit: &Unit<'_>,
-        _: &dyn PartitionRows,
-    ) -> Result<(Trained, Option<ProgramOutput>), UnitError> {
-        let epochs =
-            unit.hosting.epochs.unwrap_or(Settings(unit.config).number(SCHEDULE_EPOCHS)? as u32);
-        let (state, output) =
-            with_job(unit, |job| trial::run_epoch(job, self.kind, unit.state, epochs))?;
-        Ok((Trained { state, metrics: Metrics::new() }, Some(output)))
-    }
-
-    fn validate(&self, unit: &Unit<'_>, _: &dyn PartitionRows) -> Result<Metrics, UnitError> {
-        Ok(unit.state.map(Checkpoint::header).transpose()?.unwrap_or_default().metrics)
+    fn validate(&self, _: &Unit<'_>, _: &dyn PartitionRows) -> Result<Metrics, UnitError> {
+        Err(self.not_trained_here())
     }
 }

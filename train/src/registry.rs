@@ -1,18 +1,15 @@
 //! The families that a study may name, ordered by name. Never builds a model.
 
 use crate::families::linear::family::LinearFamily;
-use crate::{
-    Cnn, Family, Mlp, Neural, Program, Recurrent, Resnet, Transformer, Trees, UnitError, Workers,
-};
+use crate::{Cnn, Family, Mlp, Neural, Program, Recurrent, Resnet, Transformer, Trees, UnitError};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use thiserror::Error;
 use wallaby_core::models::{FAMILY, family_of};
 use wallaby_core::parameter::{Parameter, complete};
-use wallaby_core::spec::Spec;
 use wallaby_core::value::Config;
-use wallaby_core::workload::{ProgramKind, Workload};
+use wallaby_core::workload::ProgramKind;
 
 /// Families by name. Cloning shares them.
 #[derive(Clone, Default)]
@@ -37,6 +34,11 @@ pub enum RegistryError {
     /// The name is taken.
     #[error("family {0} is registered twice, expected different names")]
     Taken(&'static str),
+    /// The family would start a user's program.
+    #[error(
+        "family {0} starts a program, expected one that trains in this process; use model.worker"
+    )]
+    StartsProgram(&'static str),
 }
 
 impl Registry {
@@ -56,7 +58,9 @@ impl Registry {
             Arc::new(Neural(Transformer)),
             Arc::new(Trees),
         ];
-        let all = families.into_iter().chain(programs());
+        let programs =
+            ProgramKind::ALL.map(|kind| -> Arc<dyn Family> { Arc::new(Program { kind }) });
+        let all = families.into_iter().chain(programs);
         Self(all.map(|family| (family.name(), family)).collect())
     }
 
@@ -66,27 +70,17 @@ impl Registry {
         self
     }
 
-    /// The kind of user code, unless a user's family has taken the place of the built-in one.
-    pub fn built_in_program(&self, workload: Workload) -> Option<ProgramKind> {
-        let kind = workload.program_kind()?;
-        self.get(kind.family())?.is_built_in_program().then_some(kind)
-    }
-
-    /// Whether the study starts user code. A stored study may not say so for a user's own family, so
-    /// the specification alone cannot tell.
-    pub fn runs_user_code(&self, spec: &Spec) -> bool {
-        let mut families = spec.models.families().filter_map(|name| self.get(name));
-        spec.workload().is_user_code() || families.any(|family| family.program().is_some())
-    }
-
     /// Adds a family under its own name.
     ///
     /// # Errors
-    /// The name is taken.
+    /// See [`RegistryError`].
     pub fn register(&mut self, family: Arc<dyn Family>) -> Result<(), RegistryError> {
         let name = family.name();
         if self.0.contains_key(name) {
             return Err(RegistryError::Taken(name));
+        }
+        if family.program().is_some() {
+            return Err(RegistryError::StartsProgram(name));
         }
         self.0.insert(name, family);
         Ok(())
@@ -136,17 +130,6 @@ impl Registry {
     }
 }
 
-/// The families that run users' programs.
-pub(crate) fn programs() -> impl Iterator<Item = Arc<dyn Family>> {
-    ProgramKind::ALL.into_iter().map(|kind| -> Arc<dyn Family> {
-        if kind.is_process_per_trial() {
-            Arc::new(Program { kind })
-        } else {
-            Arc::new(Workers::of(kind))
-        }
-    })
-}
-
 impl fmt::Debug for Registry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Registry").field(&self.names()).finish()
@@ -156,59 +139,12 @@ impl fmt::Debug for Registry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Metrics, Trained, Unit};
-    use wallaby_core::models::Models;
-    use wallaby_core::space::Space;
-    use wallaby_data::PartitionRows;
-
-    /// A user's family that delegates to a built-in one, under the given name.
-    struct Wrapper(&'static str, Workers);
-
-    impl Family for Wrapper {
-        fn name(&self) -> &'static str {
-            self.0
-        }
-
-        fn parameters(&self) -> Vec<Parameter> {
-            self.1.parameters()
-        }
-
-        fn program(&self) -> Option<&'static str> {
-            self.1.program()
-        }
-
-        fn train(&self, unit: &Unit<'_>, rows: &dyn PartitionRows) -> Result<Trained, UnitError> {
-            self.1.train(unit, rows)
-        }
-
-        fn validate(
-            &self,
-            unit: &Unit<'_>,
-            rows: &dyn PartitionRows,
-        ) -> Result<Metrics, UnitError> {
-            self.1.validate(unit, rows)
-        }
-    }
 
     #[test]
-    fn a_family_that_replaces_a_built_in_program_is_not_bypassed() {
-        let workload = Workload::Program(ProgramKind::Class);
-        assert_eq!(Registry::built_in().built_in_program(workload), Some(ProgramKind::Class));
-
-        let mut registry = Registry::built_in().without_programs();
-        registry.register(Arc::new(Wrapper("python", Workers::of(ProgramKind::Class)))).unwrap();
-        assert_eq!(registry.built_in_program(workload), None);
-    }
-
-    #[test]
-    fn a_format_2_study_of_a_users_program_family_runs_user_code() {
-        let mut registry = Registry::built_in();
-        registry.register(Arc::new(Wrapper("own", Workers::of(ProgramKind::Class)))).unwrap();
-        for (family, expected) in [("own", true), ("mlp", false)] {
-            let models = Models(vec![Config::from([(FAMILY.to_owned(), family.into())])]);
-            let spec = Spec { models, ..Spec::new("a", Space::default(), 1, 1) };
-            assert_eq!(registry.runs_user_code(&spec), expected);
-        }
+    fn a_family_that_starts_a_program_is_rejected() {
+        let registered =
+            Registry::empty().register(Arc::new(Program { kind: ProgramKind::Worker }));
+        assert_eq!(registered, Err(RegistryError::StartsProgram("worker")));
     }
 
     #[test]

@@ -27,10 +27,12 @@ pub trait Executor: Send + Sync {
     fn run(&self, context: &UnitContext<'_>) -> Result<UnitOutput, Failure>;
 
     /// Whether a unit may leave a process behind, which needs this executor to stay alive.
-    fn keeps_processes(&self) -> bool;
+    fn keeps_processes(&self) -> bool {
+        false
+    }
 
     /// Terminates the process that the last unit has left in a slot, if any.
-    fn vacate(&self, slot: u32);
+    fn vacate(&self, _slot: u32) {}
 }
 
 /// A unit to run, and what the node provides for it.

@@ -2,9 +2,10 @@
 //! state of its random generators.
 
 use crate::checkpoint::{Archive, Checkpoint, Moment};
+use crate::executor::CheckpointStream;
 use crate::trial::Ticking;
 use crate::workspace::Workspace;
-use crate::{Checkpoints, Error, Job, interrupted};
+use crate::{Error, Job, interrupted};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -27,7 +28,7 @@ pub(crate) struct StoredFolder {
     pub(crate) file_order: Vec<u32>,
 }
 
-fn store_of<'a>(job: &Job<'a>) -> Result<&'a dyn Checkpoints, Error> {
+fn store_of<'a>(job: &Job<'a>) -> Result<&'a CheckpointStream, Error> {
     job.hosting.checkpoints.as_deref().ok_or_else(|| interrupted("it has no store for its folder"))
 }
 

@@ -1,15 +1,13 @@
 //! The inputs of a unit of a user's program.
 
+use crate::executor::CheckpointStream;
 use crate::project::Project;
 use crate::{Error, Machine};
 use serde_json::Value as Json;
-use std::fs::File;
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use wallaby_contract::{Header, Terms, Unit};
-use wallaby_core::ids::Digest;
 use wallaby_core::models::FAMILY;
 use wallaby_core::program::{
     FOLDER, GRACE_SECONDS, History, ProgramSpec, ProgressAxis, RESUMES, Resume, SCHEDULE_EPOCHS,
@@ -19,7 +17,6 @@ use wallaby_core::seed::Seed;
 use wallaby_core::spec::Direction;
 use wallaby_core::value::{Config, Value};
 use wallaby_core::workload::ProgramKind;
-use wallaby_executor::{Part, Source};
 
 /// The setting that lists the groups of a nested space, whose members are named `group.member`.
 pub const NESTED: &str = "`nested`";
@@ -105,8 +102,7 @@ pub struct Hosting {
     pub never_prunes: bool,
     /// How many checkpoints the study may have on disk at once.
     pub checkpoints_max: u64,
-    /// The description of the data that a worker gets besides its shape; `None` for studies that
-    /// predate it.
+    /// The description of the data that a worker gets besides its shape, if the study has one.
     pub dataset: Option<Json>,
     /// The unit's epoch, from 1; 0 outside training.
     pub epoch: u32,
@@ -117,46 +113,7 @@ pub struct Hosting {
     /// Whether the unit trains on the last partition of its epoch.
     pub closes_epoch: bool,
     /// If set, a worker's checkpoints go through it instead of through memory.
-    pub checkpoints: Option<Arc<dyn Checkpoints>>,
-}
-
-/// The store of one unit's checkpoints.
-pub trait Checkpoints: std::fmt::Debug + Send + Sync {
-    /// The checkpoint that the unit starts from.
-    fn input(&self) -> Option<Digest>;
-
-    /// Writes that checkpoint to a file.
-    ///
-    /// # Errors
-    /// It is corrupt, or there is no disk space.
-    fn restore(&self, path: &Path) -> Result<(), Error>;
-
-    /// Stores the unit's result.
-    ///
-    /// # Errors
-    /// There is no disk space.
-    fn keep(&self, file: File, bytes: u64) -> Result<Digest, Error>;
-
-    /// The verified bytes of the checkpoint that the unit starts from.
-    ///
-    /// # Errors
-    /// It is corrupt.
-    fn open(&self) -> Result<Option<Box<dyn Read>>, Error>;
-
-    /// Like [`Self::keep`], for a checkpoint whose `parts` may be in the store already.
-    ///
-    /// # Errors
-    /// There is no disk space.
-    fn keep_parts(&self, source: &mut dyn Source, parts: &[Part]) -> Result<Digest, Error>;
-
-    /// The unit's result, once it is stored, and its length.
-    fn kept(&self) -> Option<(Digest, u64)>;
-
-    /// The result is to outlast a power cut.
-    fn make_durable(&self);
-
-    /// Adds a warning to the unit's result.
-    fn warn(&self, warning: String);
+    pub checkpoints: Option<Arc<CheckpointStream>>,
 }
 
 impl Hosting {

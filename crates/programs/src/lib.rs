@@ -31,7 +31,7 @@ mod visit;
 pub mod worker;
 mod workspace;
 
-pub use job::{Checkpoints, Hosting, Job, NESTED};
+pub use job::{Hosting, Job, NESTED};
 pub use job::{hyperparameters, is_about_program, own_name, stored_name, value_of_json};
 pub use machine::Machine;
 pub use metrics_file::{check_metrics_file, read_metrics_file};

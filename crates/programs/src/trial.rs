@@ -27,7 +27,6 @@ use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
-use storage::InMemory;
 use wallaby_contract::folder::{Grace, Leftover, Listing, PrintHistory, SaveDetector, Scoring};
 use wallaby_contract::{Action, Contract, Event, Header, Unit};
 use wallaby_core::program::{Exit, ProgramOutput};
@@ -39,20 +38,7 @@ pub(crate) const SIGNAL_DELAY: Duration = Duration::from_millis(200);
 /// Long trials can afford to wait longer.
 const SIGNAL_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// Trains the epoch after `state`, of `epochs` in total.
-pub fn run_epoch(
-    job: &Job<'_>,
-    kind: ProgramKind,
-    state: Option<&[u8]>,
-    epochs: u32,
-) -> Result<(Vec<u8>, ProgramOutput), Error> {
-    let previous = state.map(Checkpoint::header).transpose()?;
-    let mut storage = InMemory { previous: state.unwrap_or_default(), next: Vec::new() };
-    let output = run_epoch_after(job, kind, previous.unwrap_or_default(), epochs, &mut storage)?;
-    Ok((storage.next, output))
-}
-
-/// [`run_epoch`] for checkpoints of any size. `before` is the header of the one that it starts from.
+/// Trains one epoch of `epochs` in total. `before` is the header of the checkpoint that it starts from.
 pub(crate) fn run_epoch_after(
     job: &Job<'_>,
     kind: ProgramKind,

@@ -3,10 +3,47 @@
 use super::*;
 use crate::Machine;
 use crate::checkpoint::{Archive, Moment};
+use crate::interrupted;
 use std::fs;
+use std::io::Read;
 use wallaby_core::program::{History, ProgramSpec};
 use wallaby_core::seed::Seed;
 use wallaby_core::value::Config;
+use wallaby_executor::{Part, Source};
+
+struct InMemory<'a> {
+    previous: &'a [u8],
+    next: Vec<u8>,
+}
+
+impl Storage for InMemory<'_> {
+    fn open_previous(&self) -> Result<Box<dyn Read + '_>, Error> {
+        Ok(Box::new(self.previous))
+    }
+
+    fn keep(&mut self, _: &Checkpoint, source: &mut dyn Source, _: &[Part]) -> Result<(), Error> {
+        self.next.clear();
+        source.read_to_end(&mut self.next).map(drop).map_err(interrupted)
+    }
+
+    fn keep_previous(&mut self) -> Result<(), Error> {
+        self.next = self.previous.to_vec();
+        Ok(())
+    }
+}
+
+/// Trains the epoch after `state`, of `epochs` in total.
+fn run_epoch(
+    job: &Job<'_>,
+    kind: ProgramKind,
+    state: Option<&[u8]>,
+    epochs: u32,
+) -> Result<(Vec<u8>, ProgramOutput), Error> {
+    let previous = state.map(Checkpoint::header).transpose()?;
+    let mut storage = InMemory { previous: state.unwrap_or_default(), next: Vec::new() };
+    let output = run_epoch_after(job, kind, previous.unwrap_or_default(), epochs, &mut storage)?;
+    Ok((storage.next, output))
+}
 
 struct Trial {
     kind: ProgramKind,

@@ -63,8 +63,6 @@ def optimize(study: "Study", objective: Objective, trials: int, timeout: Optiona
             None,
         )
     except StudyFailed as error:
-        if f"No module named {_remote.__name__!r}" in str(error):
-            raise unsupported("an older node", "upgrade the nodes to this release") from error
         if error.exit_code != StudyFailed.NO_RESULT or error.study is None:
             raise
         remote, failure = error.study, error

@@ -129,17 +129,13 @@ impl ExecutionHost {
             memory: Arc::clone(&self.memory),
             cached: CachedShards::of(&creation.manifest, &self.shards),
         };
-        // A trial may name any family, and only a study of user code is hosted safely.
-        let mut registry = registry.clone();
-        if !registry.runs_user_code(spec) {
-            registry = registry.without_programs();
-        }
         Ok(Execution {
-            program: registry.built_in_program(spec.workload()),
+            program: spec.workload().program_kind(),
             seed: spec.seed,
             partitions_per_epoch: spec.partitions_per_epoch,
             shuffle: Shuffle::of(creation),
-            registry,
+            // A trial may name any family, and user code is hosted safely only by its own executors.
+            registry: registry.clone().without_programs(),
             devices: self.devices.clone(),
             data: Arc::new(data),
             blobs,

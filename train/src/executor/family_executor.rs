@@ -3,12 +3,10 @@
 use super::memory::{Reservation, ReserveError};
 use super::predictor::{PredictError, Predictor};
 use super::study_data::{Input, StudyData};
-use crate::program::{CheckpointStream, Checkpoints, UnitData};
 use crate::{DeviceKind, Devices, Family, Folded, Hosting, Progress, Registry, UnitError};
 use std::sync::Arc;
 use wallaby_core::hop::{Shuffle, first_of_epoch};
 use wallaby_core::ids::{Digest, TrialId};
-use wallaby_core::program::ProgramOutput;
 use wallaby_core::seed::Seed;
 use wallaby_core::unit::{Failure, Metrics, Unit, UnitOutput, UnitStep};
 use wallaby_core::value::Config;
@@ -28,7 +26,7 @@ pub struct FamilyExecutor {
     pub partitions_per_epoch: Option<u32>,
     /// `None` for a fixed cycle of partitions.
     pub shuffle: Option<Shuffle>,
-    /// For a user's family that starts a program itself.
+    /// Says which slot and trial a unit belongs to.
     pub hosting: Hosting,
 }
 
@@ -37,8 +35,6 @@ struct Model<'a> {
     config: &'a Config,
     state: Option<Digest>,
     checkpoints: &'a dyn Store,
-    /// Used instead of `checkpoints` by a family that starts workers.
-    stream: &'a Arc<CheckpointStream>,
     hosting: Hosting,
     part: [f64; 2],
     unit_seed: Seed,
@@ -57,7 +53,7 @@ impl FamilyExecutor {
         progress: &Progress,
         action: Action<T>,
     ) -> Result<(Result<T, UnitError>, Reservation), Failure> {
-        let Model { config, state, checkpoints, stream, mut hosting, part, unit_seed } = model;
+        let Model { config, state, checkpoints, hosting, part, unit_seed } = model;
         let StudyData { problem, memory, .. } = &*self.data;
         let (family, config) = self.families.of(config).map_err(|error| failure(error, None))?;
         let folded = problem.folds.as_ref().map(|folds| Folded { family, folds });
@@ -74,20 +70,15 @@ impl FamilyExecutor {
         let device = self.devices.of_slot(hosting.slot);
         // A GPU holds what the host would hold without one.
         let on_device = || family.memory(&config, problem, DeviceKind::Cpu, input.rows());
-        let uses_device = family.name() != "trees" && family.program().is_none();
+        let uses_device = family.name() != "trees";
         let _share = uses_device
             .then(|| device.share(on_device, progress))
             .transpose()
             .map_err(|error| failure(error, None))?;
 
-        let mut bytes = None;
-        if family.program().is_some() && !family.reads_own_data() {
-            hosting.checkpoints = Some(stream.clone());
-        } else if let Some(state) = state {
-            bytes = Some(checkpoints.get(state).map_err(|error| error.for_checkpoint(state))?);
-        }
+        let load = |state| checkpoints.get(state).map_err(|error| error.for_checkpoint(state));
+        let bytes = state.map(load).transpose()?;
         let data = self.data.open_input(input, progress.shared())?;
-        data.locate(&mut hosting);
         let unit = crate::Unit {
             config: &config,
             problem,
@@ -102,7 +93,6 @@ impl FamilyExecutor {
             hosting: &hosting,
         };
         let result = action(family, &unit, data.rows());
-        data.check_unchanged()?;
         Ok((result, reservation))
     }
 
@@ -116,7 +106,6 @@ impl FamilyExecutor {
             config: model.config,
             state: Some(model.state),
             checkpoints: &*self.data.store,
-            stream: &CheckpointStream::new(&self.data.store, Some(model.state), false),
             hosting: Hosting { trial: model.trial.0, ..self.hosting.clone() },
             part: [0.0, 1.0],
             unit_seed: model.unit_seed(self.seed),
@@ -158,13 +147,10 @@ impl FamilyExecutor {
 impl Executor for FamilyExecutor {
     fn run(&self, context: &UnitContext<'_>) -> Result<UnitOutput, Failure> {
         let attempt = &context.start.attempt;
-        let stream =
-            CheckpointStream::new(context.checkpoints, attempt.input, context.start.closes_epoch);
         let model = Model {
             config: &context.start.config,
             state: attempt.input,
             checkpoints: &**context.checkpoints,
-            stream: &stream,
             hosting: self.hosting.enter_slot(context),
             part: self.part(&attempt.unit),
             unit_seed: context.unit_seed(self.seed),
@@ -173,38 +159,22 @@ impl Executor for FamilyExecutor {
         let progress = Progress::sharing(context.progress);
         let mut output = match attempt.unit.step {
             UnitStep::Train(_) => {
-                let train: Action<_> = |family, unit, rows| family.train_with_output(unit, rows);
+                let train: Action<_> = |family, unit, rows| family.train(unit, rows);
                 let (result, _reservation) = self.call(model, input, &progress, train)?;
-                let (trained, program) = result.map_err(|error| failure(error, attempt.input))?;
-                let (state, bytes) = match stream.kept() {
-                    Some(streamed) => streamed,
-                    None => context.store_checkpoint(&trained.state)?,
-                };
-                let program = program.map(Box::new);
-                UnitOutput { state, bytes, metrics: trained.metrics, millis: 0, program }
+                let trained = result.map_err(|error| failure(error, attempt.input))?;
+                let (state, bytes) = context.store_checkpoint(&trained.state)?;
+                UnitOutput { state, bytes, metrics: trained.metrics, millis: 0, program: None }
             }
             UnitStep::Validate => {
                 let (state, bytes) = context.validated_checkpoint()?;
-                let holds_slot = model.hosting.holds_slot();
                 let validate: Action<_> = |family, unit, rows| family.validate(unit, rows);
                 let (result, _) = self.call(model, input, &progress, validate)?;
                 let metrics = result.map_err(|error| failure(error, attempt.input))?;
-                let warnings = stream.take_warnings();
-                let program = ProgramOutput { holds_slot, warnings, ..ProgramOutput::default() };
-                let program = (program != ProgramOutput::default()).then(|| Box::new(program));
-                UnitOutput { state, bytes, metrics, millis: 0, program }
+                UnitOutput { state, bytes, metrics, millis: 0, program: None }
             }
         };
         self.data.problem.restore_metrics(&mut output.metrics);
         Ok(output)
-    }
-
-    fn keeps_processes(&self) -> bool {
-        self.hosting.project.is_some()
-    }
-
-    fn vacate(&self, slot: u32) {
-        self.hosting.machine().vacate(slot);
     }
 }
 
@@ -240,15 +210,10 @@ fn failure(error: UnitError, input: Option<Digest>) -> Failure {
     let detail = error.to_string();
     match (error, input) {
         (UnitError::Diverged { .. }, _) => Failure::Diverged(detail),
-        (UnitError::Hosted(error), _) => error.into_failure(input),
         (UnitError::Stopped, _) => Failure::Stopped,
         (UnitError::BadState(_), Some(state)) => Failure::StateUnusable { state, detail },
         (UnitError::RowsLost(_), _) => Failure::DataUnusable(detail),
         (UnitError::Device { .. }, _) => Failure::Panicked(detail),
-        (UnitError::Program { .. }, _) => Failure::Program(detail),
-        (UnitError::ProgramError { .. } | UnitError::NoReport { .. }, _) => {
-            Failure::Refused(detail)
-        }
         _ => rejected(detail),
     }
 }

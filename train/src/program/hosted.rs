@@ -120,14 +120,8 @@ pub fn kept_files(state: &[u8]) -> BTreeMap<String, Vec<u8>> {
 impl From<Error> for UnitError {
     fn from(error: Error) -> Self {
         match error {
-            Error::Interrupted(reason) => Self::Program { reason },
-            Error::Failed(reason) => Self::ProgramError { reason },
             Error::BadCheckpoint(reason) => CheckpointError::Unreadable(reason).into(),
             Error::Stopped => Self::Stopped,
-            Error::BadResult { family, reason } => Self::BadNetwork { family, reason },
-            Error::MissingMetric { metric, reported } => {
-                Self::NoReport { metric, printed: reported }
-            }
             Error::NonFiniteValidation => Self::Diverged { quantity: "validation loss", steps: 0 },
             error => Self::Hosted(error),
         }

@@ -1,9 +1,6 @@
-//! The family `python`, the user's own class, such as a network in PyTorch, and the family `worker`, a program
-//! in any language. Both are trained partition by partition like any other model.
+//! Describes a study's data to a worker, and trains a worker in memory for the conformance check.
 
-use super::{FOLDER, with_job};
 use crate::family::{Family, Metrics, Trained, Unit};
-use crate::optimization::loss;
 use crate::settings::Settings;
 use crate::units::metrics;
 use crate::{Hosting, UnitError};
@@ -12,28 +9,17 @@ use wallaby_core::parameter::Parameter;
 use wallaby_core::workload::ProgramKind;
 use wallaby_data::{Partition, PartitionRows, Problem, RowsLost, Task};
 use wallaby_programs::worker::{self, WorkerUnit};
-use wallaby_programs::{Error, Job};
+use wallaby_programs::{Error, FOLDER, Job};
 
-/// A family whose models are trained by the user's processes.
+const KIND: ProgramKind = ProgramKind::Worker;
+
+/// A worker program as a [`Family`].
 #[derive(Debug)]
-pub(crate) struct Workers {
-    name: &'static str,
-    workers: worker::Workers,
-}
+pub(crate) struct Workers(worker::Workers);
 
 impl Workers {
-    /// The family `worker`.
     pub(crate) fn worker() -> Self {
-        Self::of(ProgramKind::Worker)
-    }
-
-    pub(crate) fn of(kind: ProgramKind) -> Self {
-        Self { name: kind.family(), workers: worker::Workers::new(kind) }
-    }
-
-    /// The parameter that names the code.
-    fn key(&self) -> &'static str {
-        self.workers.kind().setting()
+        Self(worker::Workers::new(KIND))
     }
 
     fn call<T>(
@@ -42,7 +28,7 @@ impl Workers {
         partition: &dyn PartitionRows,
         action: impl FnOnce(&worker::Workers, &Job<'_>, &WorkerUnit<'_>) -> Result<T, Error>,
     ) -> Result<T, UnitError> {
-        for setting in [self.key(), FOLDER] {
+        for setting in [KIND.setting(), FOLDER] {
             Settings(unit.config).string(setting)?;
         }
         let worker_unit = WorkerUnit {
@@ -51,37 +37,27 @@ impl Workers {
             state: unit.state,
             progress: &|done, expected| unit.progress.shared().set(done, expected),
         };
-        with_job(unit, |job| action(&self.workers, job, &worker_unit))
+        let progress = unit.progress;
+        let heartbeat = &|is_active| {
+            if is_active { progress.heartbeat() } else { progress.check_stop() }.is_ok()
+        };
+        let job =
+            Job { config: unit.config, seed: unit.trial_seed, hosting: unit.hosting, heartbeat };
+        Ok(action(&self.0, &job, &worker_unit)?)
     }
 }
 
 impl Family for Workers {
     fn name(&self) -> &'static str {
-        self.name
-    }
-
-    fn about(&self) -> &'static str {
-        self.workers.kind().about()
+        KIND.family()
     }
 
     fn parameters(&self) -> Vec<Parameter> {
-        self.workers.kind().parameters()
+        KIND.parameters()
     }
 
     fn program(&self) -> Option<&'static str> {
-        Some(self.key())
-    }
-
-    fn is_built_in_program(&self) -> bool {
-        true
-    }
-
-    fn takes(&self, problem: &Problem) -> Result<(), UnitError> {
-        if problem.task == Task::Own {
-            let reason = "learns from the data of a study, expected [data]".to_owned();
-            return Err(UnitError::UnfitInputs { family: self.name, reason });
-        }
-        Ok(())
+        Some(KIND.setting())
     }
 
     fn train(&self, unit: &Unit<'_>, partition: &dyn PartitionRows) -> Result<Trained, UnitError> {
@@ -95,19 +71,6 @@ impl Family for Workers {
         partition: &dyn PartitionRows,
     ) -> Result<Metrics, UnitError> {
         self.call(unit, partition, worker::Workers::validate)
-    }
-
-    fn predict(
-        &self,
-        unit: &Unit<'_>,
-        partition: &dyn PartitionRows,
-    ) -> Result<Vec<f32>, UnitError> {
-        let (_, mut scores) = self.call(unit, partition, worker::Workers::scores)?;
-        if scores.is_empty() {
-            return Err(UnitError::NoPrediction { family: self.name });
-        }
-        loss::to_predictions(&mut scores, &unit.problem.task);
-        Ok(scores)
     }
 }
 

@@ -29,15 +29,6 @@ impl Progress {
         self.check_stop()
     }
 
-    /// Called by the family: `done` of `expected` batches, or rows, are done.
-    ///
-    /// # Errors
-    /// As [`Progress::batch_done`].
-    pub fn set_done(&self, done: usize, expected: usize) -> Result<(), UnitError> {
-        self.0.set(done, expected);
-        self.check_stop()
-    }
-
     /// Signals that the unit is not hung, although it makes no progress.
     ///
     /// # Errors

@@ -59,29 +59,9 @@ pub enum UnitError {
         /// The device's error message.
         reason: String,
     },
-    /// The user's program was terminated, or cannot be reached.
-    #[error("{reason}")]
-    Program {
-        /// How it ended, and its last output.
-        reason: String,
-    },
-    /// The user's program failed with an error of its own, which a retry would repeat.
-    #[error("{reason}")]
-    ProgramError {
-        /// How it ended, and its last output.
-        reason: String,
-    },
-    /// Any other failure of a user's program.
+    /// A worker has failed in the conformance check.
     #[error(transparent)]
-    Hosted(crate::program::Error),
-    /// The user's program did not report a metric that the study needs.
-    #[error("the program exited without reporting {metric}; it reported: {printed}")]
-    NoReport {
-        /// The metric that is missing.
-        metric: String,
-        /// The metrics that it did report.
-        printed: String,
-    },
+    Hosted(wallaby_programs::Error),
     /// The family does not implement prediction.
     #[error("family {family} cannot predict, expected one that implements it")]
     NoPrediction { family: &'static str },

@@ -18,7 +18,6 @@ pub struct MirrorInfo {
     /// Data files and best checkpoints that it lacks, because no live node has them.
     pub missing: u64,
     /// Whether its bucket has versioning, and so keeps what is deleted.
-    #[serde(default)]
     pub keeps_deleted: bool,
     /// Why the last update failed.
     pub error: Option<String>,

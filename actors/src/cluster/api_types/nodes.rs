@@ -78,7 +78,6 @@ pub struct MemberInfo {
     /// Whether it votes only if there are too few other nodes.
     pub demoted: bool,
     /// Whether it is the archive node.
-    #[serde(default)]
     pub archive: bool,
 }
 
@@ -181,7 +180,6 @@ pub struct NodeInfo {
     /// Its version.
     pub version: String,
     /// The commit that it was built from.
-    #[serde(default)]
     pub commit: Option<String>,
     /// How many partitions it holds, of all studies.
     pub partitions: u64,
@@ -190,15 +188,12 @@ pub struct NodeInfo {
     /// Its numerics class, in hexadecimal digits.
     pub numerics: String,
     /// The kind of its device, as in `run.device`.
-    #[serde(default)]
     pub device: Option<String>,
     /// The bytes that it stores.
     pub bytes: u64,
     /// The free space of its disk, in bytes.
-    #[serde(default)]
     pub free_bytes: Option<u64>,
     /// It has left without handing over its work and data.
-    #[serde(default)]
     pub is_lost: bool,
     /// Its memory limit, in bytes.
     pub memory: u64,
@@ -212,13 +207,10 @@ pub struct NodeInfo {
     /// if it has no dashboard.
     pub web: Option<String>,
     /// What `resources.labels` can select it by.
-    #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// It runs all users' code under its own account.
-    #[serde(default)]
     pub shares_account: bool,
     /// What is wrong with it, one sentence each: which nodes it cannot reach or be reached by, and
-    /// why it gets no work. Empty if the node that answers is too old to say.
-    #[serde(default)]
+    /// why it gets no work.
     pub problems: Vec<String>,
 }

@@ -50,33 +50,26 @@ pub struct StudyInfo {
     /// Why it is paused, or why it ended.
     pub cause: Option<String>,
     /// The state that a user has requested.
-    #[serde(default)]
     pub wanted: WantedPhase,
     /// Why it is stalled; empty while it makes progress.
-    #[serde(default)]
     pub causes: Vec<CauseInfo>,
     /// Its share of the slots is proportional to this, from 1 to 100.
     pub priority: u32,
     /// Trials that have ended.
     pub trials_done: u64,
     /// Those of them that have failed.
-    #[serde(default)]
     pub trials_failed: u64,
     /// The failed trials by error, most frequent first.
-    #[serde(default)]
     pub failures: Vec<FailureGroup>,
     /// The nodes that get no units of it at present.
-    #[serde(default)]
     pub excluded: Vec<ExcludedNode>,
     /// The most trials there will be.
     pub trials_max: u64,
     /// How many trials `search.lag` lets run at once at present; `None` without a limit.
-    #[serde(default)]
     pub lag_limit: Option<u32>,
     /// Units that are committed, validations included.
     pub units_done: u64,
-    /// The objective's metric; empty if the responding node is too old to report it.
-    #[serde(default)]
+    /// The objective's metric.
     pub metric: String,
     /// The best trial so far.
     pub best: Option<BestInfo>,
@@ -88,32 +81,25 @@ pub struct StudyInfo {
     pub bytes_copied: u64,
     /// The data copies still needed to reach the cluster's `replicas`, or one per node if there are
     /// fewer nodes; 0 once the study has ended, and `None` without a leader.
-    #[serde(default)]
     pub data_lacking: Option<u64>,
     /// How many more nodes are needed to reach the cluster's `replicas`; `None` without a leader.
     pub nodes_lacking: Option<u64>,
     /// The fewest intact copies that live nodes have of any of its data, code and best checkpoints;
-    /// `None` without a leader, or if the leader is older than 0.4.
-    #[serde(default)]
+    /// `None` without a leader.
     pub intact_copies: Option<u64>,
     /// The slots of the cluster that no study uses.
-    #[serde(default)]
     pub idle_slots: u32,
     /// Why this study does not use them.
-    #[serde(default)]
     pub idle_reasons: Vec<String>,
     /// The cluster's mirror, if it has one and a leader.
-    #[serde(default)]
     pub mirror: Option<MirrorInfo>,
     /// How much of it is done, from 0 to 1.
     pub done: f64,
     /// For how long it has run, in seconds.
     pub seconds: f64,
     /// While it runs, and from a tenth of its work on: the estimated time until it ends.
-    #[serde(default)]
     pub seconds_left: Option<f64>,
     /// The shortest and the longest that this is likely to be, if it is uncertain.
-    #[serde(default)]
     pub seconds_left_range: Option<[f64; 2]>,
     /// Its submitter, notes and tags.
     pub label: Label,
@@ -124,19 +110,14 @@ pub struct StudyInfo {
     /// When it was created, in milliseconds since the epoch.
     pub created_at: u64,
     /// The time of its last record, in milliseconds since the epoch.
-    #[serde(default)]
     pub updated_at: Option<u64>,
     /// The size of one copy of its data, code and checkpoints.
-    #[serde(default)]
     pub bytes_stored: Option<u64>,
     /// The checkpoints among those that `wallaby clean` would delete: their number and their size.
-    #[serde(default)]
     pub cleanable: Option<(u64, u64)>,
     /// When `cluster.clean_after` deletes them, in milliseconds since the epoch.
-    #[serde(default)]
     pub cleaned_at: Option<u64>,
     /// Whether it belongs to another user than the one who asks.
-    #[serde(default)]
     pub is_foreign: bool,
     /// How many records it has.
     pub records: u64,

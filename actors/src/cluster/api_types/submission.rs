@@ -68,7 +68,6 @@ pub struct ShardsResponse {
     /// The indices of the pattern's brace alternatives that match something.
     pub matched: Vec<u32>,
     /// The bytes of S3 objects that the node's cache can hold at once; `None` if it has no cache.
-    #[serde(default)]
     pub cache_bytes: Option<u64>,
 }
 

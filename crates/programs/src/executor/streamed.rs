@@ -1,6 +1,6 @@
 //! Streams one unit's checkpoints between the blob store and a worker's files.
 
-use crate::{Checkpoints, Error, locked};
+use crate::{Error, locked};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
@@ -21,7 +21,7 @@ pub struct CheckpointStream {
 }
 
 impl CheckpointStream {
-    pub fn new(store: &Arc<dyn Store>, input: Option<Digest>, durable: bool) -> Arc<Self> {
+    pub(super) fn new(store: &Arc<dyn Store>, input: Option<Digest>, durable: bool) -> Arc<Self> {
         Arc::new(Self {
             store: Arc::clone(store),
             input,
@@ -44,45 +44,54 @@ impl CheckpointStream {
         Ok(digest)
     }
 
-    pub fn take_warnings(&self) -> Vec<String> {
+    pub(super) fn take_warnings(&self) -> Vec<String> {
         std::mem::take(&mut locked(&self.warnings))
     }
-}
 
-impl Checkpoints for CheckpointStream {
-    fn input(&self) -> Option<Digest> {
+    /// The checkpoint that the unit starts from.
+    pub(crate) fn input(&self) -> Option<Digest> {
         self.input
     }
 
-    fn restore(&self, path: &Path) -> Result<(), Error> {
+    /// Writes that checkpoint to a file.
+    pub(crate) fn restore(&self, path: &Path) -> Result<(), Error> {
         let Some(state) = self.input else { return Ok(()) };
         let copied = self.store.copy_to_file(state, path);
         copied.map_err(|error| Error::Storage(error.for_checkpoint(state)))
     }
 
-    fn keep(&self, mut file: File, bytes: u64) -> Result<Digest, Error> {
+    /// Stores the unit's result.
+    pub(crate) fn keep(&self, mut file: File, bytes: u64) -> Result<Digest, Error> {
         self.note(self.store.put_stream(&mut file, bytes, self.is_durable.load(Relaxed)), bytes)
     }
 
-    fn open(&self) -> Result<Option<Box<dyn Read>>, Error> {
+    /// The verified bytes of the checkpoint that the unit starts from.
+    pub(crate) fn open(&self) -> Result<Option<Box<dyn Read>>, Error> {
         let open = |state| self.store.reader(state).map_err(|error| error.for_checkpoint(state));
         self.input.map(open).transpose().map_err(Error::Storage)
     }
 
-    fn keep_parts(&self, source: &mut dyn Source, parts: &[Part]) -> Result<Digest, Error> {
+    /// Like [`Self::keep`], for a checkpoint whose `parts` may be in the store already.
+    pub(crate) fn keep_parts(
+        &self,
+        source: &mut dyn Source,
+        parts: &[Part],
+    ) -> Result<Digest, Error> {
         let stored = self.store.put_parts(source, parts, self.is_durable.load(Relaxed));
         self.note(stored, parts.iter().map(|part| part.0).sum())
     }
 
-    fn kept(&self) -> Option<(Digest, u64)> {
+    /// The unit's result, once it is stored, and its length.
+    pub(crate) fn kept(&self) -> Option<(Digest, u64)> {
         *locked(&self.kept)
     }
 
-    fn make_durable(&self) {
+    /// The result is to outlast a power cut.
+    pub(crate) fn make_durable(&self) {
         self.is_durable.store(true, Relaxed);
     }
 
-    fn warn(&self, warning: String) {
+    pub(crate) fn warn(&self, warning: String) {
         locked(&self.warnings).push(warning);
     }
 }

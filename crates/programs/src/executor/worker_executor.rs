@@ -6,7 +6,7 @@ use super::with_job;
 use crate::checkpoint::Checkpoint;
 use crate::visit::{Phase, Visit};
 use crate::worker::{Rows, WorkResult, WorkerUnit, Workers, usable};
-use crate::{Checkpoints, Error, Hosting, Job, hopping_command, locked};
+use crate::{Error, Hosting, Job, hopping_command, locked};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -64,27 +64,6 @@ pub(crate) trait Storage {
     }
 }
 
-pub(super) struct InMemory<'a> {
-    pub(super) previous: &'a [u8],
-    pub(super) next: Vec<u8>,
-}
-
-impl Storage for InMemory<'_> {
-    fn open_previous(&self) -> Result<Box<dyn Read + '_>, Error> {
-        Ok(Box::new(self.previous))
-    }
-
-    fn keep(&mut self, _: &Checkpoint, source: &mut dyn Source, _: &[Part]) -> Result<(), Error> {
-        self.next.clear();
-        source.read_to_end(&mut self.next).map(drop).map_err(interrupted)
-    }
-
-    fn keep_previous(&mut self) -> Result<(), Error> {
-        self.next = self.previous.to_vec();
-        Ok(())
-    }
-}
-
 /// Calls a function before each read, so that a long copy is not taken for a stall.
 pub(crate) struct Ticking<R, F>(pub(crate) R, pub(crate) F);
 

@@ -85,7 +85,10 @@ fn kept_columns_are_as_in_the_file() {
     };
     let problem = Problem::new(Vec::new(), Task::Regression);
     let keep = ["unsigned", "day", "moment", "price"].map(ColumnRef::from);
-    let read = folder.source("t.parquet").read_unlabelled(&transform, &problem, &keep).unwrap();
+    let read = folder
+        .source("t.parquet")
+        .read_unlabelled(&Default::default(), &transform, &problem, &keep)
+        .unwrap();
     let first: Vec<&str> = read.kept.iter().map(|(_, cells)| &*cells[0]).collect();
     let moment = "1970-01-01T00:00:01.500";
     assert_eq!(first, ["18446744073709551615", "1970-01-02", moment, "12.34"]);
