@@ -31,11 +31,11 @@ pub enum Prefix {
     Record,
     /// One byte: the format number plus one.
     Message,
-    /// The CBOR magic number, then as [`Prefix::Record`].
+    /// Nothing in format 2; later, the CBOR magic number, then as [`Prefix::Record`].
     Magic,
 }
 
-/// The self-described CBOR tag (RFC 8949, section 3.4.6).
+/// The self-described CBOR tag (RFC 8949, section 3.4.6). No valid value of format 2 starts with it.
 const MAGIC: [u8; 3] = [0xd9, 0xd9, 0xf7];
 
 impl Prefix {
@@ -60,7 +60,10 @@ impl Prefix {
                 let (number, body) = bytes.split_first()?;
                 Some((number.saturating_sub(1).into(), body))
             }
-            Self::Magic => Self::Record.split(bytes.strip_prefix(&MAGIC)?),
+            Self::Magic => match bytes.strip_prefix(&MAGIC) {
+                Some(rest) => Self::Record.split(rest),
+                None => Some((2, bytes)),
+            },
         }
     }
 }
@@ -69,7 +72,7 @@ impl Prefix {
 pub trait Versioned: Encode<()> + for<'a> Decode<'a, ()> {
     /// How it announces its format.
     const PREFIX: Prefix = Prefix::Magic;
-    /// Its layout in format 2, if journals store it.
+    /// Its layout in format 2, if that stored it.
     const FORMAT_2: Option<&'static Layout> = None;
 
     /// Whether only readers of [`FORMAT`] understand it.
@@ -102,8 +105,14 @@ impl Versioned for Message {
 
 impl Versioned for Creation {}
 impl Versioned for Config {}
-impl Versioned for Event {}
-impl Versioned for (StudyId, UnitAttempt) {}
+
+impl Versioned for Event {
+    const FORMAT_2: Option<&'static Layout> = Some(&layouts::EVENT);
+}
+
+impl Versioned for (StudyId, UnitAttempt) {
+    const FORMAT_2: Option<&'static Layout> = Some(&layouts::UNIT_NOTE);
+}
 
 /// The bytes of `value`, behind the number of its format.
 pub fn encode<T: Versioned>(value: &T) -> Vec<u8> {
@@ -118,7 +127,7 @@ pub fn encode<T: Versioned>(value: &T) -> Vec<u8> {
 /// # Errors
 /// A newer format, or malformed bytes. Never panics.
 pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let (found, body) = T::PREFIX.split(bytes).ok_or_else(|| malformed("no format number"))?;
+    let (found, body) = T::PREFIX.split(bytes).ok_or_else(|| malformed("too short"))?;
     match (found, T::FORMAT_2) {
         (2, Some(layout)) => from_cbor(&format2::to_cbor(layout, body).map_err(malformed)?),
         (..=2, _) => Err(malformed(format!("format {found}"))),

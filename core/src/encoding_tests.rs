@@ -19,13 +19,14 @@ fn check_sample<T: Versioned + Debug>(bytes: &[u8], released: &str) {
 
 #[test]
 fn every_variant_of_format_2_is_read_as_released() {
-    assert_eq!(SAMPLES.lines().count(), 105);
+    assert_eq!(SAMPLES.lines().count(), 145);
     for line in SAMPLES.lines() {
         let [kind, hex, released] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!() };
         let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
         let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
         match kind {
             "entry" => check_sample::<JournalEntry>(&bytes, released),
+            "event" => check_sample::<Event>(&bytes, released),
             _ => check_sample::<ClusterRecord>(&bytes, released),
         }
     }

@@ -10,11 +10,10 @@ pub use domain::{CHOICES_MAX, Domain, DomainError, POINTS_MAX, Scale};
 use crate::constraint::Constraint;
 use crate::value::{Config, Value};
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The search space of a study. Parameters are ordered by name, never by declaration.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Default, Encode, Decode)]
 pub struct Space {
     /// The searched parameters.
     #[n(0)]
@@ -29,7 +28,7 @@ pub struct Space {
 }
 
 /// Holds if another parameter is active and has one of these values.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct Condition {
     /// The parent parameter.
     #[n(0)]

@@ -6,12 +6,12 @@ mod decoding;
 pub use decoding::DEPTH_MAX;
 
 use minicbor::Encode;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
 /// One value of a hyper-parameter.
-#[derive(Debug, Clone, PartialEq, Serialize, Encode)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode)]
 pub enum Value {
     /// `true` or `false`.
     #[n(0)]

@@ -18,7 +18,7 @@ pub enum Workload {
     Family,
     /// User code in processes of its own.
     Program(ProgramKind),
-    /// A user's Rust family that starts a program itself.
+    /// Settings of user code without a known kind of it, as in a simulation. No executor runs it.
     HostingFamily {
         /// See [`ProgramSpec::keeps_slots`].
         keeps_slots: bool,

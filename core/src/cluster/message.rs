@@ -90,8 +90,7 @@ pub enum LeaderMessage {
         /// Whether it is data, not a checkpoint.
         #[n(3)]
         data: bool,
-        /// Download it from here; `sources` is then empty. A node that does not know this field
-        /// responds with [`NodeMessage::Missed`], and the leader tries another node.
+        /// Download it from here; `sources` is then empty.
         #[n(4)]
         origin: Option<Origin>,
     },

@@ -3,7 +3,6 @@
 
 use crate::value::Value;
 use minicbor::{Decode, Encode};
-use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// The most values in one choice: checking for duplicates is quadratic.
@@ -12,7 +11,7 @@ pub const CHOICES_MAX: u64 = 4096;
 pub const POINTS_MAX: u64 = 1 << 16;
 
 /// The values one parameter may take.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum Domain {
     /// A categorical: one of these unordered values.
     #[n(0)]
@@ -55,7 +54,7 @@ pub enum Domain {
 }
 
 /// How numbers are spread over a range.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Debug, Clone, Copy, PartialEq, Encode, Decode)]
 pub enum Scale {
     /// Evenly.
     #[n(0)]

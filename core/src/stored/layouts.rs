@@ -127,3 +127,25 @@ pub(crate) const CLUSTER_RECORD: Layout = Enum(&[
     &[Uint, LABEL],                                    // Labelled
     &[Uint, Uint],                                     // Notified
 ]);
+
+const ATTEMPT: Layout = Struct(&[SLOT, UNIT, FENCE, Optional(&Digest)]);
+pub(crate) const UNIT_NOTE: Layout = Struct(&[Uint, ATTEMPT]);
+pub(crate) const EVENT: Layout = Enum(&[
+    &[Uint, Uint, Struct(&[Uint, Map(&Uint, &Uint), Bool])], // NodeJoined
+    &[Uint],                                                 // NodeSuspected
+    &[Uint],                                                 // NodeTrusted
+    &[Uint],                                                 // NodeDraining
+    &[Uint, Uint],                                           // NodeLeft
+    &[SLOT],                                                 // SlotLost
+    &[Uint, Digest],                                         // StateStored
+    &[ATTEMPT],                                              // UnitRunning
+    &[ATTEMPT, OUTPUT],                                      // UnitFinished
+    &[ATTEMPT, FAILURE],                                     // UnitFailed
+    &[Uint],                                                 // Appended
+    &[],                                                     // PauseRequested
+    &[],                                                     // ResumeRequested
+    &[],                                                     // CancelRequested
+    &[CONFIG],                                               // ConfigRequested
+    &[BUDGET],                                               // BudgetRequested
+    &[],                                                     // Ticked
+]);

@@ -17,7 +17,7 @@ pub(crate) enum Upgrade {
 
 impl Study {
     /// Whether all its records so far follow the rules of an earlier release.
-    pub(crate) fn awaits_upgrade(&self) -> bool {
+    pub fn awaits_upgrade(&self) -> bool {
         self.upgrade == Some(Upgrade::Pending)
     }
 

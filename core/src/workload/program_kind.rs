@@ -64,7 +64,6 @@ impl ProgramKind {
     }
 }
 
-// Internal to Wallaby, and not covered by its compatibility promise.
 impl ProgramKind {
     /// Whether it trains on the study's partitions, saves into a folder and validates by itself.
     pub fn hops_with_folder(self) -> bool {
