@@ -11,7 +11,7 @@ use crate::family::{Family, Metrics, Trained, Unit};
 use wallaby_core::parameter::Parameter;
 use wallaby_core::workload::ProgramKind;
 use wallaby_data::{PartitionRows, Problem, Task};
-use wallaby_programs::Error;
+pub(crate) use wallaby_programs::Error;
 pub use wallaby_programs::Hosting;
 pub(crate) use workers::Workers;
 pub use workers::{described, described_with};

@@ -117,6 +117,9 @@ impl Reports {
         }
         if let Some(before) = resumed.filter(|it| it.reports > 0 || !it.pending.is_empty()) {
             self.nans_left = 0;
+            if let Some(reported) = &mut self.reported {
+                reported.is_partial = true;
+            }
             self.expects_counter = before.is_numbered() && self.options.patterns.is_empty();
             self.inherited =
                 if self.options.single_epoch { before.pending.clone() } else { Metrics::new() };

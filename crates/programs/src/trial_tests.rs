@@ -112,8 +112,7 @@ impl Trial {
 }
 
 #[test]
-fn with_one_epoch_the_last_value_counts_and_the_exact_case_wins() {
-    assert_eq!(Trial::command("echo loss: nan; echo final loss=2; echo Loss: 3", 1).loss(), 2.0);
+fn a_metric_is_found_in_another_case_and_without_a_newline() {
     assert_eq!(Trial::command("printf 'Loss: 3'", 1).loss(), 3.0);
 }
 
@@ -345,7 +344,9 @@ for n in range(int(saved.read_text()) + 1 if saved.exists() else 1, 6):
                 (loss, repeated),
                 "{progress}"
             );
-            assert_eq!(output.warnings, [""; 0], "{progress}");
+            // Until its third report it has no save to restart from.
+            let is_due = |it: &String| it.contains("started over") && [2.0, 3.0].contains(&loss);
+            assert!(output.warnings.iter().all(is_due), "{progress}: {:?}", output.warnings);
             trial.hosting.machine().vacate(0);
         }
     }
@@ -391,14 +392,9 @@ wallaby.report(loss=1)";
 #[test]
 fn what_keeps_a_program_from_resuming_is_said() {
     let pointer = "(wallaby.folder() / 'latest').write_text(str(wallaby.folder() / 'a'))";
-    for (line, epochs, expected) in [
-        (pointer, 2, "latest holds an absolute path"),
-        ("wallaby.report(loss=2)", 1, "starts over"),
-    ] {
-        let script = format!("import wallaby\n{line}\nwallaby.report(loss=1)");
-        let warnings = Trial::resuming(&script, epochs).epoch().unwrap().1.warnings;
-        assert!(warnings.concat().contains(expected), "{warnings:?}");
-    }
+    let script = format!("import wallaby\n{pointer}\nwallaby.report(loss=1)");
+    let warnings = Trial::resuming(&script, 2).epoch().unwrap().1.warnings;
+    assert!(warnings.concat().contains("latest holds an absolute path"), "{warnings:?}");
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub enum UnitError {
     },
     /// A worker has failed in the conformance check.
     #[error(transparent)]
-    Hosted(wallaby_programs::Error),
+    Hosted(crate::program::Error),
     /// The family does not implement prediction.
     #[error("family {family} cannot predict, expected one that implements it")]
     NoPrediction { family: &'static str },

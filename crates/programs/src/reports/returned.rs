@@ -13,6 +13,8 @@ pub(super) struct ReportedValues {
     objective: Vec<f64>,
     /// The last, lowest and highest value of each other metric.
     others: BTreeMap<String, [f64; 3]>,
+    /// An earlier process of the trial has reported values too.
+    pub(super) is_partial: bool,
 }
 
 /// Whether they are equal but for a conversion to `float32`.
@@ -55,7 +57,7 @@ impl ReportedValues {
         }
         // A resumed function may return the best value of an earlier process.
         let is_explained = self.objective.is_empty()
-            || options.resumes
+            || self.is_partial && options.resumes
             || self.objective.iter().any(|&reported| is_rounded(reported, value));
         (!is_explained).then(|| {
             format!(
@@ -70,13 +72,13 @@ impl ReportedValues {
 mod tests {
     use super::*;
 
-    fn warning(returned: &[(&str, f64)], resumes: bool) -> Option<String> {
+    fn warning(returned: &[(&str, f64)], is_resumed: bool) -> Option<String> {
         let metrics = |pairs: &[(&str, f64)]| -> Metrics {
             pairs.iter().map(|&(name, value)| (name.to_owned(), value)).collect()
         };
         let options =
-            Options { metrics: vec!["accuracy".to_owned()], resumes, ..Options::default() };
-        let mut reported = ReportedValues::default();
+            Options { metrics: vec!["accuracy".to_owned()], resumes: true, ..Options::default() };
+        let mut reported = ReportedValues { is_partial: is_resumed, ..Default::default() };
         for (accuracy, loss) in [(0.5, 2.0), (0.91237, 0.3), (0.8, 0.5), (0.7, 0.4)] {
             reported.add(&metrics(&[("accuracy", accuracy), ("loss", loss)]), &options);
         }
@@ -92,8 +94,8 @@ mod tests {
 
     #[test]
     fn the_last_or_best_value_of_another_metric_is_named() {
-        for (value, resumes) in [(0.4, false), (0.3, false), (0.4, true)] {
-            let warning = warning(&[("accuracy", value)], resumes).unwrap();
+        for (value, is_resumed) in [(0.4, false), (0.3, false), (0.4, true)] {
+            let warning = warning(&[("accuracy", value)], is_resumed).unwrap();
             assert!(warning.contains("reported \"loss\"") && warning.contains("\"accuracy\""));
         }
     }
