@@ -30,6 +30,7 @@ COMMAND_STUDY = """
 model.command = "env >variables; echo loss: {x}"
 search.space.x = [1]
 objective.metric = "loss"
+budget.epochs = 1
 """
 LOCAL = """check study.toml; run study.toml; extend runs/data-1 --trials +1; resume runs/data-1; list; models;
 devices; show runs/data-1; trials runs/data-1; best runs/data-1; hashes runs/data-1; clean;

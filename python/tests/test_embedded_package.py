@@ -32,7 +32,7 @@ def train(config):
     wallaby.report(loss=config["x"])
 
 space = {"x": dict(low=1.0, high=3.0, guess=2.0)}
-study = wallaby.run(train, space=space, metric="loss", trials=1, settings={"model.resumes": True})
+study = wallaby.run(train, space=space, metric="loss", trials=1, epochs=1, settings={"model.resumes": True})
 study.clone(0, {"x": 1.0}, weights=True, epochs="+1")
 print(study.best.value)
 """

@@ -15,10 +15,11 @@ print("loss: 1")
 class Hooks(Project):
     def setUp(self):
         super().setUp()
-        self.write("torch/__init__.py", "from . import serialization")
+        self.write("torch/__init__.py", "from . import serialization\nimport torch.utils.data._utils.signal_handling")
         self.write("torch/serialization.py", "_open_zipfile_writer = print")
         self.write("torch/distributed/launcher/__init__.py", "from . import api")
         self.write("torch/distributed/launcher/api.py", "launch_agent = id")
+        self.write("torch/utils/data/_utils/signal_handling.py", "_set_worker_signal_handlers = id")
         self.write("train.py", TRAIN)
         self.write("study.toml", f"model.command = '{sys.executable} train.py'\nobjective.metric = 'loss'")
 

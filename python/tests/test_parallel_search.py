@@ -35,7 +35,7 @@ class Order(Project):
         self.assertEqual(self.order("lag", "budget.wall_clock=1h", "search.lag=2"), "named")
         self.assertEqual(self.order("named", "budget.wall_clock=1h", "search.order=named"), "named")
         extended = self.call("extend", "clock", "--lag", 4, "--trials", 3)
-        self.assertEqual(extended.returncode, 0, extended.stderr)
+        self.assertEqual(extended.returncode, 2, extended.stderr)
         self.assertIn("--lag has no effect", extended.stderr)
         self.wallaby("verify", "clock")
 

@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -72,6 +73,29 @@ class Released(unittest.TestCase):
     def test_a_built_in_model_stored_with_or_without_the_edition_keeps_its_search(self):
         self.repeat_with_and_without_the_edition("model")
         self.repeat_with_and_without_the_edition("model-2027")
+
+    @unittest.skipUnless(sys.platform == "linux", "the fixture refers to /proc")
+    def test_the_edition_selects_between_two_stored_studies_of_one_call(self):
+        with unpacked("release-0.6") as folder:
+            runs = "calls/function-finished"
+            (without,) = (it.parent.name for it in folder.glob(f"{runs}/*/run.json"))
+            shutil.copytree(folder / "calls/function-2027-finished", folder / runs, dirs_exist_ok=True)
+            (with_it,) = {it.parent.name for it in folder.glob(f"{runs}/*/run.json")} - {without}
+            for edition, expected in [([], without), (["2027"], with_it), ([], without)]:
+                command = [sys.executable, "call_edition.py", "function", runs, *edition]
+                printed = subprocess.check_output(command, cwd=folder, text=True)
+                self.assertEqual(printed.split()[-1], f"{runs}/{expected}")
+
+    @unittest.skipUnless(sys.platform == "linux", "the fixture refers to /proc")
+    def test_a_call_finds_its_study_again_after_one_that_states_the_old_default(self):
+        with unpacked("release-0.6") as folder:
+            runs, script = "calls/function-finished", folder / "call_edition.py"
+            (stored,) = (it.parent.name for it in folder.glob(f"{runs}/*/run.json"))
+            original = script.read_text()
+            for text in (original.replace('metric="loss"', 'metric="loss", epochs=1'), original):
+                script.write_text(text)
+                printed = subprocess.check_output([sys.executable, script.name, "function", runs], cwd=folder, text=True)
+                self.assertEqual(printed.split()[-1], f"{runs}/{stored}")
 
     def test_optuna_studies_of_release_0_4_open_whole_and_continue_in_every_storage(self):
         self.continue_the_optuna_studies_of("release-0.4")

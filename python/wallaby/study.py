@@ -105,7 +105,7 @@ def run(
             its mean, and `best.repeats` has an interval.
         timeout: The study ends after this many seconds of running time, if `trials` has not ended it before.
         env: Names of environment variables that trials on a cluster get from this process, such as "HF_TOKEN".
-        edition: Has no effect.
+        edition: Sets no default. If this call was stored both with and without it, it selects the study.
         trainings: The most training, in trials that are not pruned. What pruning saves goes to further trials.
             Default, without `trials` or another policy: 20, or as many as fit `timeout`.
 
@@ -116,6 +116,7 @@ def run(
     if isinstance(env, (str, dict)):
         raise TypeError('env takes a list of names, such as ["HF_TOKEN"]; their values come from os.environ')
     keys = {
+        "edition": edition,
         "objective.metric": metric,
         "objective.direction": _direction(direction),
         "budget.trials": trials,

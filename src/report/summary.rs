@@ -158,9 +158,9 @@ fn reproduction(study: &Study, title: &str) -> Option<String> {
         _ if spec.dynamic().is_some() || spec.workload().program_kind() == Some(Command) => None,
         (true, true) => Some("call the function with `study.best.config`".to_owned()),
         (false, true) => Some("`study.best.config` has its exact hyperparameters".to_owned()),
-        (_, false) => {
-            Some(format!("`wallaby verify {} --trial {}` trains it again", quoted(title), id.0))
-        }
+        (_, false) => study.is_replayable(id).then(|| {
+            format!("`wallaby verify {} --trial {}` trains it again", quoted(title), id.0)
+        }),
     }
 }
 

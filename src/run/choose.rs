@@ -2,15 +2,17 @@
 //! of that name differs, it says how.
 
 use crate::error::Error;
+use crate::run::changes::changes;
 use crate::run::code;
 use crate::run::folder::{FolderError, Lock, RunFolder, resume_command};
 use crate::run::launch::PreparedStudy;
 use crate::run::recorded::RecordedStudy;
 use crate::run::revision::{Differences, changed_files};
-use crate::run::same_study::adopt;
+use crate::run::same_study::{adopt, is_changed_default};
 use crate::run::shards;
 use std::path::Path;
 use wallaby_blobs::BlobStore;
+use wallaby_core::record::Creation;
 use wallaby_core::study::{Phase, Study};
 
 /// Chooses and locks the run folder: `run` if given, else an unfinished run of the same study in
@@ -25,6 +27,7 @@ pub(crate) fn choose_folder(
     let name = prepared.creation.spec.name.clone();
     let candidates = candidates(&name, run, runs)?;
     if !new {
+        require_one_match(&prepared.creation, &candidates)?;
         for folder in &candidates {
             if is_same_study(prepared, folder, run.is_some()) {
                 let lock = folder.lock()?;
@@ -47,6 +50,31 @@ pub(crate) fn choose_folder(
     let lock = folder.lock()?;
     require_same_study(&folder, &fingerprint, new)?;
     Ok((folder, lock))
+}
+
+/// Fails if unfinished runs with different defaults are all this study, unless the newest has today's.
+fn require_one_match(new: &Creation, candidates: &[RunFolder]) -> Result<(), Error> {
+    let unfinished: Vec<&RunFolder> = candidates.iter().filter(|it| is_unfinished(it)).collect();
+    if unfinished.len() < 2 {
+        return Ok(());
+    }
+    let mut matching = unfinished.into_iter().filter_map(|folder| {
+        let stored = RecordedStudy::read_snapshot(folder.clone()).ok()?.study.creation;
+        let changed = changes(&stored.document, &new.document);
+        changed.iter().all(|it| is_changed_default(it, &stored, new)).then_some((folder, stored))
+    });
+    let Some((newest, first)) = matching.next() else { return Ok(()) };
+    let is_todays = (first.fingerprint, &first.stated) == (new.fingerprint, &new.stated);
+    match matching.find(|(_, other)| !changes(&other.document, &first.document).is_empty()) {
+        Some((other, _)) if !is_todays => {
+            let [newest, other] = [newest, other].map(|folder| resume_command(folder.path()));
+            let choices = format!(
+                "two unfinished runs of this study have different defaults: choose `{newest}` or `{other}`"
+            );
+            Err(FolderError::Changed { choices }.into())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The folders that may hold a run of the study `name`, newest first.

@@ -6,7 +6,7 @@ use crate::format::text::truncated_list;
 use crate::run::changes::{Change, budget_flags, changes, describe, with_current_budget};
 use crate::run::code;
 use crate::run::launch::PreparedStudy;
-use crate::run::recorded::{StudyMetadata, metadata_of};
+use crate::run::recorded::{StudyMetadata, has_rebuildable_partitions, metadata_of};
 use crate::run::same_study::{is_changed_default, match_data};
 use crate::study_file::StudyFile;
 use serde_json::Value as Json;
@@ -41,7 +41,8 @@ pub(crate) struct Differences {
     budget: Vec<Change>,
     /// The changed keys that make it another study.
     others: Vec<Change>,
-    has_other_data: bool,
+    /// Why its data is not, or may not be, that of the stored study.
+    other_data: Option<&'static str>,
 }
 
 impl Differences {
@@ -73,7 +74,14 @@ impl Differences {
         // These keys change the partitions, whatever the data is.
         let has_data_keys =
             differences.others.iter().any(|change| is_under(&change.0, &["data", "study.seed"]));
-        differences.has_other_data = !has_data_keys && !match_data(prepared, stored);
+        if !has_data_keys && !match_data(prepared, stored) {
+            differences.other_data = Some(match has_rebuildable_partitions(study) {
+                true => "the data has changed",
+                false => {
+                    "an earlier release has read its data, which cannot be compared with today's reading"
+                }
+            });
+        }
         differences
     }
 
@@ -99,7 +107,7 @@ impl Differences {
 
     /// Whether `study` can continue with all of them.
     pub(crate) fn can_be_accepted(&self, study: &Study) -> bool {
-        self.others.is_empty() && !self.has_other_data && can_continue(study)
+        self.others.is_empty() && self.other_data.is_none() && can_continue(study)
     }
 
     /// One line for each difference.
@@ -115,8 +123,7 @@ impl Differences {
 
     /// The differences that no revision can take.
     fn obstacles(&self) -> impl Iterator<Item = String> {
-        let data = self.has_other_data.then(|| "the data has changed".to_owned());
-        self.others.iter().map(describe).chain(data)
+        self.others.iter().map(describe).chain(self.other_data.map(str::to_owned))
     }
 
     /// How to continue the stored study with these differences. `flags` select it on the command line.
@@ -167,14 +174,23 @@ impl Differences {
         if !self.revisable.is_empty() {
             keys.extend(CODE_KEYS.into_iter().chain(SPACE_KEYS));
         }
-        // The default sampler may not suit the new space.
-        if has_key_under(&SPACE_KEYS) {
-            keys.push("search.sampler");
-        }
         let mut document = with_keys_of(&stored.document, &new.document, &keys);
         // Only the user changes how trials resume, and no new default.
         if !has_key_under(&["model.resumes"]) {
             document = with_keys_of(&document, &stored.document, &["model.resumes"]);
+        }
+        // The default sampler may not suit the new space. It also depends on the study's own policy.
+        if has_key_under(&SPACE_KEYS) {
+            let mut source = new.document.clone();
+            let is_policy = |change: &Change| is_under(&change.0, &["search.policy"]);
+            if changes(&document, &source).iter().any(is_policy)
+                && !prepared.file.stated.contains("search.sampler")
+            {
+                let default = ["search.sampler=auto".to_owned()];
+                let file = StudyFile::parse_stored(&document, &default, &registry.declared());
+                source = file.map_err(Error::StudyFile)?.canonical();
+            }
+            document = with_keys_of(&document, &source, &["search.sampler"]);
         }
         let stored_facts = metadata_of(stored)?;
         let mut spec = StudyFile::parse_stored(&document, &[], &registry.declared())

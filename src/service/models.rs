@@ -157,7 +157,8 @@ impl Service {
         let verifier = Verifier::for_run(recorded, &self.registry)?;
         let local_class = verifier.local_class()?;
         let study = verifier.study();
-        if study.numerics.iter().chain(&study.other_numerics).any(|class| *class != local_class) {
+        let mut classes = study.numerics.iter().chain(&study.other_numerics);
+        if classes.any(|class| *class != local_class) && !study.awaits_upgrade() {
             self.warn(&format!(
                 "this run was computed, at least in part, in another numerics class: {}\n\
                  this machine has {}: each trial is checked up to the first unit of another class that differs here",
@@ -167,6 +168,13 @@ impl Service {
         }
         let mut trials = verifier.trials();
         match only {
+            Some(trial)
+                if trials.contains(&TrialId(trial)) && !study.is_replayable(TrialId(trial)) =>
+            {
+                return Err(Error::OtherNumerics(format!(
+                    "trial {trial} cannot be checked: an earlier release has trained it under other rules"
+                )));
+            }
             Some(trial) if trials.contains(&TrialId(trial)) => trials = vec![TrialId(trial)],
             Some(trial) => {
                 let last = trials.len().saturating_sub(1);
@@ -176,16 +184,10 @@ impl Service {
             None => {}
         }
         if let Some(first) = study.upgraded_from() {
-            out(match study.trial(first) {
-                Some(_) => format!(
-                    "an earlier release started this study under other rules: it is replayed from {first} on"
-                ),
-                None => {
-                    "an earlier release started all trials under other rules: only trials that are \
-                         added can be replayed"
-                        .to_owned()
-                }
-            });
+            out(format!(
+                "an earlier release ran this study under other rules: only what starts with {first} or later \
+                 is checked"
+            ));
             trials.retain(|trial| study.is_replayable(*trial));
         }
         let mut different = 0;
@@ -207,7 +209,7 @@ impl Service {
                 }
             });
         }
-        if only.is_none() {
+        if only.is_none() && !study.awaits_upgrade() {
             let differs = |what| Error::CheckFailed(format!("a replayed decision differs: {what}"));
             let decisions = verifier.check_decisions().map_err(differs)?;
             out(format!("{decisions} decisions, each follows from the results"));

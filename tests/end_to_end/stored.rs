@@ -96,6 +96,15 @@ fn assert_matches_fixture_with(
     }
 }
 
+/// Whether a repeated command finds a study. It does not if an earlier transform has read its data.
+fn is_found_again(sandbox: &Sandbox, run: &str) -> bool {
+    let creation = RunRecord::read(&sandbox.path(run)).study.creation;
+    let has_table =
+        !json(&creation.document)["data"].is_null() && creation.manifest.shards.is_none();
+    let is_current = json(&creation.manifest.problem)["transform"]["version"] == 3;
+    creation.stated.is_some() && (is_current || !has_table)
+}
+
 /// How often a run's journal says that it continues under today's rules.
 fn upgrades(sandbox: &Sandbox, run: &str) -> usize {
     let records = RunRecord::read(&sandbox.path(run)).records;

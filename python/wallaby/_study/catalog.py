@@ -71,14 +71,17 @@ class Entry:
         file = self.folder / "study.json"
         return file.stat().st_mtime if file.exists() else 0.0
 
+    def has_one_epoch_by_default(self) -> bool:
+        """Whether its first call stated no length, when the default was one epoch."""
+        if self.manifest is None or LENGTH in self.manifest.parts:
+            return False
+        return self.manifest.has_one_epoch_by_default or "epochs" not in self.document().get("budget", {})
+
     def parts_of(self, plan: "Plan") -> dict[str, str]:
         """The parts of `plan`, as the manifest of this study has them if it is that call's study."""
         parts = plan.parts()
-        is_unmarked = self.manifest is not None and LENGTH not in self.manifest.parts
-        if is_unmarked and parts.get(LENGTH) == DEFAULT_LENGTH:
-            # A study whose default was one epoch has no such part, although its call states no length either.
-            if "epochs" not in self.document().get("budget", {}):
-                del parts[LENGTH]
+        if parts.get(LENGTH) == DEFAULT_LENGTH and self.has_one_epoch_by_default():
+            del parts[LENGTH]
         return parts
 
     def differences(self, plan: "Plan") -> list[str]:
@@ -135,11 +138,13 @@ class Catalog:
         return None
 
     def _exact_among(self, entries: list[Entry], plan: "Plan") -> Optional[Entry]:
-        for entry in entries:
-            if entry.manifest and entry.manifest.parts == entry.parts_of(plan) and not entry.manifest.is_revising:
-                return entry
+        found = [it for it in entries if it.manifest and it.manifest.parts == it.parts_of(plan)]
+        found = [it for it in found if it.manifest and not it.manifest.is_revising]
+        if len(found) == 1:
+            return found[0]
         titles = plan.stored_titles()
-        return next((entry for entry in entries if entry.manifest is None and entry.title in titles), None)
+        found = found or [it for it in entries if it.manifest is None and it.title in titles]
+        return min(found, key=lambda entry: entry.title != titles[0], default=None)
 
     def nearest(self, plan: "Plan") -> Optional[tuple[Entry, list[str]]]:
         """The last used study, preferably one that a revision can turn into `plan`; and how it differs."""

@@ -39,6 +39,8 @@ class Manifest:
     parts: dict[str, str]
     # Hashes whose change is reported, but does not start a new study.
     watched: dict[str, str] = dataclasses.field(default_factory=dict)
+    # See `Entry.has_one_epoch_by_default`. A later call may state `epochs=1`.
+    has_one_epoch_by_default: bool = False
     # From `Choices.literals`, of all revisions.
     choices: list[Any] = dataclasses.field(default_factory=list)
     # From `Choices.modules`, of all revisions.

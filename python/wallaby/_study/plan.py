@@ -51,6 +51,7 @@ class Plan:
         self._code_marks: list[Any] = []
         # Where code is, which is the same code elsewhere.
         self._places: dict[str, str] = {}
+        self._has_edition = keys.get(EDITION) is not None
         encode = self.choices.encode_space if is_python else plain
         for key, value in keys.items():
             if value is not None and key != EDITION:
@@ -228,12 +229,13 @@ class Plan:
         """The name for a new study; `attempt` gives alternatives."""
         return self._title(self.document, self._code_marks + [attempt] * bool(attempt) + self._marks)
 
-    def stored_titles(self) -> set[str]:
-        """The names that this study may have been given. An edition was part of the name, and its absence too."""
+    def stored_titles(self) -> list[str]:
+        """The names that this study may have, the likeliest first. An edition was part of a name, its absence too."""
         marks = self._code_marks + self._marks
         with_edition = self._title({**self.document, EDITION: 2027}, marks)
         without_edition = self._title(self.document, [mark for mark in marks if mark != DEFAULT_LENGTH])
-        return {self.title(), with_edition, without_edition}
+        stored = [with_edition, without_edition] if self._has_edition else [without_edition, with_edition]
+        return [*stored, self.title()]
 
     def _title(self, document: dict[str, Any], marks: list[Any]) -> str:
         """Stored studies are found by this formula, so it never changes."""

@@ -140,6 +140,7 @@ class Start:
     def _continue(self, entry: Entry) -> None:
         self._entry, plan = entry, self.plan
         self._manifest.parts = entry.parts_of(plan)
+        self._manifest.has_one_epoch_by_default = entry.has_one_epoch_by_default()
         if entry.manifest:
             self._inherit(entry.manifest)
             self._manifest.watched = {**self._manifest.watched, **entry.manifest.watched}
@@ -166,6 +167,7 @@ class Start:
     def _revise(self, entry: Entry, labels: list[str]) -> None:
         self._entry = entry
         self._manifest.parts = entry.parts_of(self.plan)
+        self._manifest.has_one_epoch_by_default = entry.has_one_epoch_by_default()
         if fixed := [label for label in labels if not is_revisable(label)]:
             raise StudyFailed(
                 f"{self.path} cannot continue with a change of {listed(fixed)}; nothing was changed\n"

@@ -110,7 +110,7 @@ fn assert_cluster_is_intact(sandbox: &Sandbox, format: u16) {
                 .any(|line| line.contains("reader") && line.contains("viewer"))
         );
     }
-    if format > 2 {
+    if format > 1 && super::is_found_again(sandbox, "runs/network-1") {
         run_ok("submit network.json --name finished");
     }
     run_ok("resume paused");

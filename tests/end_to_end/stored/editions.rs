@@ -81,3 +81,33 @@ fn a_built_in_model_without_a_number_of_trials_keeps_its_search() {
         repeat(study, "resumed");
     }
 }
+
+#[test]
+fn another_range_does_not_change_the_sampler_to_that_of_todays_policy() {
+    let sandbox = unpack_fixture("release-0.6");
+    let stored = || json(&sandbox.read("runs/curve-1/study.json"))["search"].clone();
+    let before = stored();
+    let mut document = json(&sandbox.read("curve.json"));
+    let (_, range) =
+        document["search"]["space"].as_object_mut().unwrap().iter_mut().next().unwrap();
+    range["high"] = (range["high"].as_f64().unwrap() * 0.9).into();
+    sandbox.write("curve.json", document.to_string());
+    succeed(&sandbox, "run curve.json --run runs/curve-1 --accept-changes");
+    assert_ne!(stored()["space"], before["space"]);
+    assert_eq!([&stored()["sampler"], &before["sampler"]], ["gp", "gp"]);
+}
+
+#[test]
+fn unfinished_runs_with_different_defaults_are_not_chosen_between() {
+    let sandbox = unpack_fixture("release-0.6");
+    succeed(&sandbox, "run script.json --new");
+    let mut metadata = json(&sandbox.read("runs/script-3/run.json"));
+    metadata["ended"] = false.into();
+    sandbox.write("runs/script-3/run.json", metadata.to_string());
+    std::fs::rename(sandbox.path("runs/script-2"), sandbox.path("runs/script-4")).unwrap();
+    let error = sandbox.wallaby(&["run", "script.json"]).finish().expect(6).err;
+    assert!(
+        error.contains("resume runs/script-3") && error.contains("resume runs/script-4"),
+        "{error}"
+    );
+}

@@ -22,9 +22,9 @@ fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
     assert_matches_fixture(sandbox, &killed, "copy");
     assert_matches_fixture(sandbox, &finished, &path(&finished));
 
-    let resume = match format {
-        1 | 2 => format!("resume runs/{killed}"),
-        _ => format!("run {study}.json"),
+    let resume = match format > 1 && super::is_found_again(sandbox, &path(&killed)) {
+        true => format!("run {study}.json"),
+        false => format!("resume runs/{killed}"),
     };
     let is_same_class = !succeed(sandbox, &resume).err.contains("numerics class changes");
     assert_continued(sandbox, &killed, &path(&killed), trials);
@@ -46,11 +46,13 @@ fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
 #[test]
 fn verify_replays_only_what_a_converted_study_has_done_since_its_upgrade() {
     for (fixture, run, new_trial) in [
-        ("release-0.3", "runs/network-1", "trial 7: 9 units, every bit equal"),
+        ("release-0.3", "runs/network-1", "trial 7: 6 units, every bit equal"),
         ("release-0.5", "runs/function-1", "trial 7: 3 units, every bit equal"),
     ] {
         let sandbox = unpack_fixture(fixture);
         assert_replays_in_part(&sandbox, run);
+        let first = sandbox.wallaby(&["verify", run, "--trial", "0"]).finish().expect(11);
+        assert!(first.err.contains("trial 0 cannot be checked"), "{first:?}");
         assert_eq!(upgrades(&sandbox, run), 0, "reading appends nothing");
         for _ in 0..2 {
             succeed(&sandbox, &format!("extend {run} --trials +1"));
