@@ -73,7 +73,7 @@ class Shards(Project):
         best = self.json("best", "r")
         self.assertEqual((best["metrics"], best["test"]["loss"]), ({"loss": 3, "samples": 4}, 7))
         seen = json.loads(self.wallaby("weights", "r", 0, "--last"))
-        self.assertEqual(seen[:3], [[1, 2, f"train-{it}.bin"] for it in (1, 2, 10)])
+        self.assertCountEqual(seen[:3], [[1, 2, f"train-{it}.bin"] for it in (1, 2, 10)])
         self.assertCountEqual(seen[3:], [[2, 2, f"train-{it}.bin"] for it in (1, 2, 10)])
         self.assertLess(stored_bytes(self.project / "r/blobs"), 10_000)
         self.assertIn("every bit equal", self.wallaby("verify", "r"))

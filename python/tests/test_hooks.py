@@ -15,7 +15,8 @@ print("loss: 1")
 class Hooks(Project):
     def setUp(self):
         super().setUp()
-        self.write("torch/__init__.py", "from . import serialization\nimport torch.utils.data._utils.signal_handling")
+        imports = "from . import serialization\nimport torch.utils.data._utils.signal_handling"
+        self.write("torch/__init__.py", imports)
         self.write("torch/serialization.py", "_open_zipfile_writer = print")
         self.write("torch/distributed/launcher/__init__.py", "from . import api")
         self.write("torch/distributed/launcher/api.py", "launch_agent = id")

@@ -130,7 +130,7 @@ LOSSES = """
 import keras, numpy as np, wallaby
 from keras import layers, losses
 from wallaby._models import keras_batches, keras_losses
-from wallaby._trial import output_checks, units
+from wallaby._trial import instances, output_checks, units
 
 x = np.linspace(-3, 3, 40, dtype="f")[:, None]
 
@@ -183,13 +183,24 @@ labels, p = (x[:, 0] > 0).astype(int), 1 / (1 + np.exp(-x))
 cases = [np.c_[1 - p, p], np.c_[0 * p, p], np.log(np.c_[1 - p, p]), np.c_[0 * x, x], np.c_[0 * p, p[::-1]]]
 assert [len(output_checks.for_classes(labels, it)) for it in cases] == [1, 1, 0, 0, 0]
 
+class Net(wallaby.KerasModel):
+    def build(self, config, data):
+        self.model = compiled("mse", layers.Dropout(0.1, name="drop"), layers.Dense(1, name="head"))
+        self.weights, self.rate = np.ones(2), 0
+
+def settings(net):
+    return [float(net.model.optimizer.learning_rate), net.rate, net.model.layers[0].rate, net.weights.tolist()]
+
 def after_epoch(change):
-    net.model = compiled("mse", layers.Dropout(0.1, name="drop"), layers.Dense(1))
-    net.weights, net.rate = np.ones(2), 0
+    global net
+    net, hopped = (instances.built(Net, {}, {"epochs": 2}, 0) for _ in range(2))
     net.end_epoch = lambda epoch, metrics: change()
     try:
         units._end_epoch(net, {"previous": {}, "data": {"epochs": 2}, "unit_seed": 0, "epoch": 2})
-        return "kept"
+        net.save("state")
+        built = settings(hopped)
+        hopped.load("state")
+        return "kept" if built != settings(net) == settings(hopped) else "lost"
     except units.StateLost as error:
         return str(error).split(",")[0].removeprefix("end_epoch changes ")
 
@@ -275,7 +286,7 @@ class Keras(Project):
         self.assertIn("freeze layers only in build", self.last_line(RESTORED))
 
     def test_the_loss_says_what_outputs_mean_and_no_setting_is_lost_in_silence(self):
-        expected = ["kept", "kept", "drop.rate", "self.weights", "the compiled loss"]
+        expected = ["kept", "kept", "kept", "kept", "the compiled loss"]
         self.assertEqual(self.last_line(LOSSES), str(expected))
 
     def test_embeddings_compiled_metrics_and_probabilities(self):

@@ -94,7 +94,8 @@ class Released(unittest.TestCase):
             original = script.read_text()
             for text in (original.replace('metric="loss"', 'metric="loss", epochs=1'), original):
                 script.write_text(text)
-                printed = subprocess.check_output([sys.executable, script.name, "function", runs], cwd=folder, text=True)
+                command = [sys.executable, script.name, "function", runs]
+                printed = subprocess.check_output(command, cwd=folder, text=True)
                 self.assertEqual(printed.split()[-1], f"{runs}/{stored}")
 
     def test_optuna_studies_of_release_0_4_open_whole_and_continue_in_every_storage(self):

@@ -215,7 +215,7 @@ def finish_build(model: KerasModel, epochs: Optional[int] = None) -> None:
 
 
 def unsaved_settings(model: KerasModel) -> dict[str, Any]:
-    """What affects training, but is in no checkpoint of ours: values where they compare, else identities."""
+    """What affects training, but is in no checkpoint of ours."""
     if type(model).save is not KerasModel.save:
         return {}
     network = model.model

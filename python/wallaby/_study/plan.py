@@ -230,7 +230,7 @@ class Plan:
         return self._title(self.document, self._code_marks + [attempt] * bool(attempt) + self._marks)
 
     def stored_titles(self) -> list[str]:
-        """The names that this study may have, the likeliest first. An edition was part of a name, its absence too."""
+        """The names that this study may have, the likeliest first. A stored name may depend on an edition."""
         marks = self._code_marks + self._marks
         with_edition = self._title({**self.document, EDITION: 2027}, marks)
         without_edition = self._title(self.document, [mark for mark in marks if mark != DEFAULT_LENGTH])

@@ -180,3 +180,13 @@ fn a_pruned_trial_continues_with_the_reports_that_its_checkpoint_carries() {
     let trial = trials.as_array().unwrap().iter().find(|it| it["trial"] == 6).unwrap();
     assert_eq!(trial["epochs"], 12);
 }
+
+#[test]
+fn runs_of_format_12_are_read_and_an_upgraded_one_is_not_upgraded_again() {
+    let sandbox = unpack_and_read("format-12", "open");
+    assert_resumes_at(&sandbox, "open", 6);
+    assert_matches_fixture(&sandbox, "upgraded-1", "runs/upgraded-1");
+    succeed(&sandbox, "extend runs/upgraded-1 --trials +1");
+    assert_eq!(super::upgrades(&sandbox, "runs/upgraded-1"), 1);
+    super::assert_replays_in_part(&sandbox, "runs/upgraded-1");
+}

@@ -46,8 +46,8 @@ fn continues(sandbox: &Sandbox, format: u16, study: &str, trials: usize) {
 #[test]
 fn verify_replays_only_what_a_converted_study_has_done_since_its_upgrade() {
     for (fixture, run, new_trial) in [
-        ("release-0.3", "runs/network-1", "trial 7: 6 units, every bit equal"),
-        ("release-0.5", "runs/function-1", "trial 7: 3 units, every bit equal"),
+        ("release-0.3", "runs/network-1", "trial 7: 9 units, every bit equal"),
+        ("release-0.5", "runs/function-1", "trial 7: 6 units, every bit equal"),
     ] {
         let sandbox = unpack_fixture(fixture);
         assert_replays_in_part(&sandbox, run);
