@@ -169,19 +169,22 @@ class Preemption(Lab):
 
 class Owners(Lab):
     def test_a_colleague_gets_neither_the_study_nor_its_variables(self):
+        def study(values):
+            return self.study("study", "sh train.sh {x}", values, "budget.epochs = 1")
+
         self.start()
         self.write("train.sh", 'echo "ann sees ${#TOKEN}"; echo "loss: $1"')
         self.environment["TOKEN"] = "0123456789"
-        self.wallaby("submit", self.study("study", "sh train.sh {x}", [1]), "--env", "TOKEN")
+        self.wallaby("submit", study([1]), "--env", "TOKEN")
         self.end_of("study")
         self.write("train.sh", 'echo "ann still sees ${#TOKEN}"; echo "loss: $1"')
-        self.wallaby("submit", self.study("study", "sh train.sh {x}", [1, 2]), "--accept-changes")
+        self.wallaby("submit", study([1, 2]), "--accept-changes")
         self.wallaby("wait", "study")
         self.assertIn("ann still sees 10", self.wallaby("logs", "study", 1))
 
         self.environment["USER"] = "bob"
         self.write("train.sh", 'echo "bob sees ${#TOKEN}"; echo "loss: $1"')
-        file = self.study("study", "sh train.sh {x}", [1, 2, 3])
+        file = study([1, 2, 3])
         clash = self.refusal("submit", file)
         self.assertRegex(clash, "belongs to ann.*--name study-bob")
         self.assertNotIn("--accept-changes", clash)
@@ -198,7 +201,7 @@ class Owners(Lab):
 
         self.environment["USER"] = "ann"
         self.write("train.sh", 'echo "ann now sees ${#TOKEN}"; echo "loss: $1"')
-        self.wallaby("submit", self.study("study", "sh train.sh {x}", [1, 2, 3, 4]), "--accept-changes")
+        self.wallaby("submit", study([1, 2, 3, 4]), "--accept-changes")
         self.wallaby("wait", "study")
         self.assertIn("ann now sees 0", self.wallaby("logs", "study", 3))
         self.assertRegex(
