@@ -24,7 +24,7 @@ use thiserror::Error;
 /// }
 /// let (_, best) = search.best().expect("thirty trials were measured");
 /// assert!((1e-3..1e-1).contains(&best["rate"].as_f64().unwrap()));
-/// # Ok::<(), wallaby_core::search::NotTold>(())
+/// # Ok::<(), wallaby_core::search::TellError>(())
 /// ```
 pub struct AskAndTell {
     space: Space,
