@@ -22,7 +22,7 @@ use crate::trainer::{Job, Trainer, TrainerArgs, TrainerMsg};
 use crate::transport::MessageTransport;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use wallaby_blobs::BlobStore;
@@ -30,8 +30,8 @@ use wallaby_blobs::exchange::{Exchange, FetchError, Fetched};
 use wallaby_core::cluster::node::{Copied, Node, NodeCommand, NodeEvent, NodeProperties};
 use wallaby_core::cluster::{Origin, StudyId};
 use wallaby_core::engine::{Start, UnitAttempt};
-use wallaby_core::ids::{Digest, NodeId, SlotId, Term};
-use wallaby_core::unit::Failure;
+use wallaby_core::ids::{Digest, NodeId, SlotId, Term, TrialId};
+use wallaby_core::unit::{Failure, UnitStep};
 use wallaby_executor::Progress;
 
 /// The interval of the node's timer ticks.
@@ -91,6 +91,10 @@ pub(crate) struct SupervisorState {
     progress: BTreeMap<SlotId, Arc<Progress>>,
     /// The executors of prepared units that are waiting for their slot.
     prepared: BTreeMap<(SlotId, StudyId), Arc<StudyExecutor>>,
+    /// The executor of each slot's last unit, which its trainer keeps alive while a process waits there.
+    last_executors: BTreeMap<SlotId, Weak<StudyExecutor>>,
+    /// The executors of suspended processes, which keep their projects alive.
+    suspended: BTreeMap<(StudyId, TrialId), Arc<StudyExecutor>>,
     /// The number of hung units that were abandoned, whose threads may still be running.
     abandoned: u32,
     crashes: VecDeque<Instant>,
@@ -128,6 +132,8 @@ impl Actor for Supervisor {
             trainers: BTreeMap::new(),
             progress: BTreeMap::new(),
             prepared: BTreeMap::new(),
+            last_executors: BTreeMap::new(),
+            suspended: BTreeMap::new(),
             abandoned: 0,
             crashes: VecDeque::new(),
             scheduler: None,
@@ -298,6 +304,17 @@ impl SupervisorState {
                 NodeCommand::Vacate(slot) => {
                     self.trainers.get(&slot).map(|trainer| trainer.cast(TrainerMsg::Vacate));
                 }
+                NodeCommand::Suspend(slot, study, trial) => {
+                    if let Some(executor) = self.last_executors.get(&slot).and_then(Weak::upgrade) {
+                        executor.executor.suspend(slot.index);
+                        self.suspended.insert((study, trial), executor);
+                    }
+                }
+                NodeCommand::EndSuspended(study, trial) => {
+                    if let Some(executor) = self.suspended.remove(&(study, trial)) {
+                        executor.executor.end_suspended(trial);
+                    }
+                }
                 NodeCommand::Abandon(slot) => self.abandon(myself, slot).await?,
                 NodeCommand::Copy { blob, sources, durable, .. } => {
                     self.copy(myself.clone(), blob, &sources, durable);
@@ -373,6 +390,15 @@ impl SupervisorState {
             .remove(&(slot, study))
             .ok_or("a unit was started without being prepared")?;
         self.prepared.retain(|(other, _), _| *other != slot);
+        self.last_executors.insert(slot, Arc::downgrade(&executor));
+        let unit = start.attempt.unit;
+        if unit.step != UnitStep::Validate
+            && let Some(earlier) = self.suspended.remove(&(study, unit.trial))
+            && !Arc::ptr_eq(&earlier, &executor)
+        {
+            // It runs another revision of the code.
+            earlier.executor.end_suspended(unit.trial);
+        }
         let progress = Arc::new(Progress::default());
         self.progress.insert(slot, Arc::clone(&progress));
         if let Some(trainer) = self.trainers.get(&slot) {

@@ -103,6 +103,7 @@ fn run_units(args: &TrainerArgs, jobs: &mpsc::Receiver<TrainerMsg>) {
             .unwrap_or_else(|panic| Err(Failure::Panicked(panic_message(&*panic))));
         if let (Err(_), Some(executor)) = (&outcome, &resident) {
             executor.executor.vacate(args.slot);
+            executor.executor.end_suspended(start.attempt.unit.trial);
         }
         args.markers.remove(&start.attempt);
         UNIT_MILLIS.add(started.elapsed().as_millis() as u64);

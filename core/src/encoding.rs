@@ -86,7 +86,7 @@ impl Versioned for JournalEntry {
     const FORMAT_2: Option<&'static Layout> = Some(&layouts::ENTRY);
 
     fn needs_newest_format(&self) -> bool {
-        matches!(self.record, Record::StudyUpgraded)
+        matches!(self.record, Record::StudyUpgraded | Record::TrialRestarted { .. })
     }
 }
 

@@ -48,6 +48,7 @@ mod searcher;
 mod stalls;
 mod steering;
 mod suggestions;
+mod suspension;
 mod timeouts;
 mod visits;
 mod wall_clock;
@@ -76,7 +77,7 @@ use crate::ids::{Digest, NodeId, Seq, SlotId, Term, Timestamp, TrialId};
 use crate::invariants::{Auditor, Violation};
 use crate::membership::ClusterView;
 use crate::policy::Population;
-use crate::record::{JournalEntry, Record, Steering};
+use crate::record::{JournalEntry, RULES, Record, Steering};
 use crate::study::{Phase, Study};
 use active_trials::ActiveTrials;
 use attempts::Attempts;
@@ -97,6 +98,7 @@ use running::RunningUnits;
 use searcher::Searcher;
 use stalls::Stalls;
 use std::collections::{BTreeMap, BTreeSet};
+use suspension::Suspended;
 use wall_clock::WallClock;
 
 /// The engine of one study under one term. Each component keeps its own invariants, and the
@@ -129,6 +131,7 @@ pub struct Engine {
     attempts: Attempts,
     running: RunningUnits,
     residents: Residents,
+    suspended: Suspended,
     preemption: Preemption,
     loaded: Loaded,
     backups: Backups,
@@ -159,6 +162,7 @@ impl Engine {
             checkpoints: Checkpoints::of(&study),
             best_copy: BestCopy::default(),
             residents: Residents::new(&study, now),
+            suspended: Suspended::default(),
             preemption: Preemption::new(now),
             loaded: Loaded::default(),
             wall_clock: WallClock::new(now),
@@ -184,7 +188,7 @@ impl Engine {
         };
         // The first record: nothing starts before this leadership is durable, which also gives
         // trainers time to report their running units.
-        engine.record(Record::TermBegan { term, numerics });
+        engine.record(Record::TermBegan { term, numerics, rules: Some(RULES) });
         let active: Vec<TrialId> = engine.study.active().map(|trial| trial.id).collect();
         for trial in active {
             engine.make_ready(trial);
@@ -275,6 +279,7 @@ impl Engine {
             Event::NodeDraining(node) => {
                 self.change_node(node, |view| view.drain(node));
                 self.shorten_units(Some(node));
+                self.end_all_suspended(Some(node));
             }
             Event::NodeLeft { node, incarnation_number } => {
                 self.node_left(node, incarnation_number)
@@ -285,6 +290,7 @@ impl Engine {
             Event::UnitReported(attempt, part) => self.unit_reported(attempt, part),
             Event::UnitFinished(attempt, output) => self.unit_finished(attempt, output),
             Event::UnitFailed(attempt, failure) => self.unit_failed(attempt, failure),
+            Event::ProcessSuspended(last, state) => self.process_suspended(last, state),
             Event::Appended(through) => self.appended(through),
             Event::PauseRequested => self.control.request_pause(self.now, PAUSE_MILLIS_MAX),
             Event::InterruptRequested => {
@@ -352,6 +358,7 @@ impl Engine {
             self.planner.remove(trial);
         }
         self.confirmations.ready.clear();
+        self.suspended.ready.clear();
         self.active_trials.all_wait_for(self.records.newest());
     }
 
@@ -378,6 +385,7 @@ impl Engine {
             Record::TrialSteered { trial, .. } if reopens_trial => (Some(*trial), true),
             Record::TrialRolledBack { trial, .. }
             | Record::TrialRetried { trial }
+            | Record::TrialRestarted { trial, .. }
             | Record::TrialRevised { trial, .. } => (Some(*trial), true),
             _ => (None, false),
         };
@@ -388,6 +396,7 @@ impl Engine {
             entry.record,
             Record::BudgetChanged { .. }
                 | Record::TrialRetried { .. }
+                | Record::TrialRestarted { .. }
                 | Record::TrialRevised { .. }
                 | Record::TrialSteered { .. }
                 | Record::StudyRevised(_)
@@ -415,6 +424,7 @@ impl Engine {
     /// The top trials whose best checkpoints this record may release.
     fn may_be_outranked(&self, record: &Record) -> Vec<TrialId> {
         match record {
+            Record::TrialEnded { .. } if self.study.keeps_front() => self.study.top.clone(),
             Record::TrialEnded { .. } => self.study.top.last().copied().into_iter().collect(),
             Record::StudyEnded { .. } | Record::TrialSteered { .. } => self.study.top.clone(),
             _ => Vec::new(),

@@ -43,6 +43,8 @@ mod steering;
 mod storage;
 #[path = "engine_tests/succession.rs"]
 mod succession;
+#[path = "engine_tests/suspension.rs"]
+mod suspension;
 #[path = "engine_tests/time_limits.rs"]
 mod time_limits;
 #[path = "engine_tests/unequal.rs"]

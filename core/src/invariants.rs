@@ -155,8 +155,10 @@ impl Auditor {
                     Ok(())
                 })?;
             }
-            // A revised trial's account is opened again from the study.
-            Record::TrialEnded { trial, .. } | Record::TrialRevised { trial, .. } => {
+            // The account of a revised or restarted trial is opened again from the study.
+            Record::TrialEnded { trial, .. }
+            | Record::TrialRestarted { trial, .. }
+            | Record::TrialRevised { trial, .. } => {
                 self.accounts.close(*trial);
             }
             Record::StudyPaused { .. } | Record::StudyEnded { .. } => {
@@ -187,6 +189,8 @@ impl Auditor {
             Command::Append { .. }
             | Command::StopUnit(_)
             | Command::ShortenUnit(_)
+            | Command::Suspend(_)
+            | Command::EndSuspended(_)
             | Command::Rest => Ok(()),
         }
     }

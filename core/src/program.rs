@@ -184,6 +184,10 @@ pub struct History {
     /// Another trial has ended with the epoch that this unit trains, and none has gone further.
     #[n(13)]
     pub may_end: Option<bool>,
+    /// The trial's process was suspended. If it is gone, the trial starts over, unless the program itself
+    /// has said that it resumes exactly.
+    #[n(14)]
+    pub needs_its_process: Option<bool>,
 }
 
 /// The other trials of a study, at one step.

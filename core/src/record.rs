@@ -24,6 +24,10 @@ use minicbor::{Decode, Encode};
 use std::collections::BTreeSet;
 use thiserror::Error;
 
+/// Numbers the rules by which `auto` takes its steps, and by which ended trials keep their files. Raise it
+/// when they change, so that `verify` does not judge earlier steps by them.
+pub const RULES: u32 = 1;
+
 /// A record and the time at which it was decided.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct JournalEntry {
@@ -49,6 +53,9 @@ pub enum Record {
         /// Its numerics class: nodes of one class produce bit-identical results.
         #[n(1)]
         numerics: Digest,
+        /// The leader's [`RULES`]; `None` before release 0.7.
+        #[n(2)]
+        rules: Option<u32>,
     },
     /// The sampler proposed a configuration.
     #[n(2)]
@@ -247,6 +254,19 @@ pub enum Record {
     /// A study that an earlier release ran by other rules follows today's from here on.
     #[n(25)]
     StudyUpgraded,
+    /// A trial's process had to give way, so it trains again from its start. Its values no longer count,
+    /// and the decisions on it stand.
+    #[n(26)]
+    TrialRestarted {
+        #[n(0)]
+        trial: TrialId,
+        /// Attempts up to this one no longer count.
+        #[n(1)]
+        fence: Fence,
+        /// Why, for the user.
+        #[n(2)]
+        reason: String,
+    },
 }
 
 /// The definition of a study.

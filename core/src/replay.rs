@@ -213,7 +213,8 @@ impl World<'_> {
             }
             Command::StartUnit(start) => self.start(&start),
             Command::StopUnit(attempt) => self.stop(attempt),
-            Command::ShortenUnit(_) => {}
+            Command::EndSuspended(last) => drop(self.processes.remove(&last.unit.trial)),
+            Command::ShortenUnit(_) | Command::Suspend(_) => {}
             Command::ReleaseState(_) | Command::Rest => {}
         }
     }

@@ -17,6 +17,7 @@ mod repeats;
 mod revisions;
 mod slot_time;
 pub mod standings;
+mod startup;
 mod steering;
 mod summary;
 mod time_left;
@@ -109,6 +110,8 @@ pub struct Study {
     pub clones: u32,
     /// Recorded epochs that were trained again, after a restart or a rollback.
     pub repeated_epochs: u64,
+    /// The [`crate::record::RULES`] of its newest leader.
+    pub(crate) rules: Option<u32>,
     /// Warnings about users' programs, with the trials that caused each.
     pub warnings: BTreeMap<String, BTreeSet<TrialId>>,
     /// Set in an ask-and-tell study, once its caller has asked for a trial.
@@ -177,6 +180,7 @@ impl Study {
             clones: 0,
             visible_trials_min: 0,
             repeated_epochs: 0,
+            rules: None,
             warnings: BTreeMap::new(),
             caller: None,
             top: Vec::new(),
@@ -325,6 +329,7 @@ impl Study {
             is_preempted: None,
             peers: None,
             route: None,
+            needs_its_process: None,
             is_extended: trial
                 .extended_from
                 .filter(|state| trial.last_state == Some(*state))

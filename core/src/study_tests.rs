@@ -113,8 +113,11 @@ fn an_active_trial_remembers_the_checkpoints_it_could_resume_from() {
 
 #[test]
 fn a_numerics_class_is_noted_when_it_changes() {
-    let began =
-        |term, class: &[u8]| Record::TermBegan { term: Term(term), numerics: Digest::of(class) };
+    let began = |term, class: &[u8]| Record::TermBegan {
+        term: Term(term),
+        numerics: Digest::of(class),
+        rules: Some(crate::record::RULES),
+    };
     let records = vec![began(1, b"a"), began(2, b"a"), began(5, b"b"), began(6, b"a")];
     let study = study(creation(1, 1, 1), records);
     assert_eq!(study.numerics, [b"a", b"b", b"a"].map(|class| Digest::of(class)));

@@ -124,7 +124,11 @@ pub(crate) fn ended(trial: u32, end: TrialEnd) -> Record {
 }
 
 pub(crate) fn term_began(term: u64) -> Record {
-    Record::TermBegan { term: Term(term), numerics: Digest::of(b"numerics") }
+    Record::TermBegan {
+        term: Term(term),
+        numerics: Digest::of(b"numerics"),
+        rules: Some(crate::record::RULES),
+    }
 }
 
 /// The records of one whole epoch of a trial in rotation, including the decision to continue.

@@ -159,6 +159,9 @@ pub enum Discard {
     /// All snapshots of the current epoch.
     #[n(2)]
     Epoch,
+    /// Every save and value of the trial. Never stored: the leader records that the trial starts over.
+    #[n(3)]
+    All,
 }
 
 /// Part of the stored and wire formats, and never to be reworded: a timeout has no variant of its own,

@@ -97,6 +97,7 @@ EVENT_FIELDS = {
     "trial_proposed": ["trial"],
     "trial_steered": ["trial", "action"],
     "trial_rolled_back": ["trial", "epoch"],
+    "trial_restarted": ["trial", "reason"],
     "trial_retried": ["trial"],
     "trial_revised": ["trial"],
     "trial_ended": ["trial", "end", "best"],

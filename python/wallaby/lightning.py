@@ -107,6 +107,7 @@ class _Session:
 
     def setup(self) -> None:
         trainer, connector = self._trainer, self._trainer._checkpoint_connector
+        preemption.announce_exact_resume()
         if preemption.resumes():
             lightning_loggers.record_versions(trainer, self.place)
         # A finder of the learning rate or the batch size must start from the initial weights, as it did before.

@@ -37,8 +37,8 @@ def context() -> Context:
 def report(*values: Any, **metrics: Any) -> None:
     """Records one epoch: `report(accuracy=0.9)` or `report({"val loss": 0.2})`.
 
-    Returns once the files in `folder()` may change again; a pruned trial is terminated. In distributed training
-    only rank 0 reports. Outside a study it prints the metrics as JSON.
+    Returns once the files in `folder()` may change again, and a paused trial is promoted. In a pruned trial it raises
+    `SystemExit`. In distributed training only rank 0 reports. Outside a study it prints the metrics as JSON.
     """
     if len(values) > 1 or not all(isinstance(value, dict) for value in values):
         raise TypeError("report takes named metrics and no step number, such as report(accuracy=0.9)")

@@ -9,7 +9,7 @@ import os
 from typing import Any, Callable, Optional
 
 from . import programs
-from ._models import places, transformers_checkpoints
+from ._models import places, preemption, transformers_checkpoints
 from ._models.transformers_training import Training
 
 _transformers: Any = importlib.import_module("transformers")
@@ -121,6 +121,7 @@ def _train(callback: WallabyCallback, trainer: Any, given: Any, train: Callable[
             given = _transformers.trainer_utils.get_last_checkpoint(trainer.args.output_dir) or True
         given = None if isinstance(given, _OwnCheckpoint) else given
         training.start()
+        preemption.announce_exact_resume()
         result = train(str(training.checkpoint) if training.checkpoint else given)
         training.place.update(has_ended=True)
         return result

@@ -88,7 +88,7 @@ fn journal() -> Vec<JournalEntry> {
     let diverged = Failure::Diverged("the loss is NaN".to_owned());
     let records = [
         (100, Record::StudyCreated(Box::new(creation()))),
-        (100, Record::TermBegan { term: Term(1), numerics: Digest::of(b"numerics") }),
+        (100, Record::TermBegan { term: Term(1), numerics: Digest::of(b"numerics"), rules: None }),
         (100, proposed(0, "adam")),
         (100, proposed(1, HOSTILE)),
         (110, failed(0, 1)),

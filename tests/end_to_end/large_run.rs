@@ -85,7 +85,8 @@ fn enlarge(creation: &mut Creation, size: Size) {
 /// unit.
 fn entries(creation: Creation, size: Size) -> Vec<JournalEntry> {
     let space = creation.spec.search.space.clone();
-    let term_began = Record::TermBegan { term: Term(1), numerics: Digest::of(b"numerics") };
+    let term_began =
+        Record::TermBegan { term: Term(1), numerics: Digest::of(b"numerics"), rules: None };
     let mut log = JournalBuilder { entries: Vec::new(), size };
     log.push(0, Record::StudyCreated(Box::new(creation)));
     log.push(0, term_began);

@@ -58,6 +58,8 @@ mod small_disk;
 #[cfg(target_os = "linux")]
 mod steering;
 mod stored;
+#[cfg(target_os = "linux")]
+mod suspension;
 mod table_scores;
 mod verification;
 mod wall_clock;

@@ -42,7 +42,7 @@ fn shown(sandbox: &Sandbox, run: &str) -> Json {
 }
 
 #[track_caller]
-fn eventually(condition: impl Fn() -> bool) {
+pub(crate) fn eventually(condition: impl Fn() -> bool) {
     let started = Instant::now();
     while !condition() {
         assert!(started.elapsed() < Duration::from_secs(60), "it never happened");

@@ -52,7 +52,7 @@ fn auto_resumes_slow_starters_and_still_prunes() {
     let study = run(&slow_starters(), &["search.policy=auto"]);
     assert_eq!(study.best().unwrap().1.value, 30.0);
     let stopped = study.trials.iter().filter(|trial| trial.end == Some(TrialEnd::Stopped));
-    assert_eq!(stopped.map(|trial| trial.last_epoch().0).collect::<Vec<_>>(), [4; 9]);
+    assert_eq!(stopped.map(|trial| trial.last_epoch().0).collect::<Vec<_>>(), [4; 5]);
 }
 
 #[test]

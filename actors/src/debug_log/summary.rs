@@ -71,6 +71,9 @@ impl Summary {
             | NodeCommand::Shorten(slot)
             | NodeCommand::Vacate(slot)
             | NodeCommand::Abandon(slot) => summary.slot(*slot),
+            NodeCommand::Suspend(_, study, trial) | NodeCommand::EndSuspended(study, trial) => {
+                summary.study(*study).trial(*trial)
+            }
             NodeCommand::Copy { blob, .. }
             | NodeCommand::Download(blob, _)
             | NodeCommand::Remove(blob, _) => summary.blob(*blob),
@@ -150,9 +153,10 @@ impl Summary {
             LeaderMessage::Start { study, start, .. } => {
                 summary.study(*study).attempt(&start.attempt)
             }
-            LeaderMessage::Stop(study, attempt) | LeaderMessage::Shorten(study, attempt) => {
-                summary.study(*study).attempt(attempt)
-            }
+            LeaderMessage::Stop(study, attempt)
+            | LeaderMessage::Suspend(study, attempt)
+            | LeaderMessage::EndSuspended(study, attempt)
+            | LeaderMessage::Shorten(study, attempt) => summary.study(*study).attempt(attempt),
             LeaderMessage::Copy { blob, .. } | LeaderMessage::Release(blob, _) => {
                 summary.blob(*blob)
             }
@@ -163,9 +167,9 @@ impl Summary {
     fn of_study_event(study: StudyId, event: &Event) -> Self {
         let summary = Self::of_variant(event).study(study);
         match event {
-            Event::UnitRunning(attempt) | Event::UnitReported(attempt, _) => {
-                summary.attempt(attempt)
-            }
+            Event::UnitRunning(attempt)
+            | Event::ProcessSuspended(attempt, _)
+            | Event::UnitReported(attempt, _) => summary.attempt(attempt),
             Event::UnitFinished(attempt, output) => summary.attempt(attempt).blob(output.state),
             Event::UnitFailed(attempt, failure) => summary.attempt(attempt).failure(failure),
             Event::Once(_, event) => Self::of_study_event(study, event),
@@ -180,6 +184,7 @@ impl Summary {
             | Record::TrialRetried { trial }
             | Record::TrialSteered { trial, .. }
             | Record::TrialAnnotated { trial, .. }
+            | Record::TrialRestarted { trial, .. }
             | Record::TrialRevised { trial, .. } => summary.trial(*trial),
             Record::UnitCommitted(commit) => {
                 summary.unit(commit.unit, commit.slot, commit.fence).blob(commit.output.state)

@@ -383,6 +383,12 @@ impl Leader {
                 ClusterCommand::Shorten { study, attempt } => {
                     self.send(attempt.slot.node, LeaderMessage::Shorten(study, attempt));
                 }
+                ClusterCommand::Suspend { study, attempt } => {
+                    self.send(attempt.slot.node, LeaderMessage::Suspend(study, attempt));
+                }
+                ClusterCommand::EndSuspended { study, attempt } => {
+                    self.send(attempt.slot.node, LeaderMessage::EndSuspended(study, attempt));
+                }
                 ClusterCommand::Stop { study, attempt } => {
                     self.send(attempt.slot.node, LeaderMessage::Stop(study, attempt));
                 }

@@ -106,6 +106,12 @@ pub enum LeaderMessage {
     /// Let a unit with a route save and end after its current partition, or preempt a process.
     #[n(7)]
     Shorten(#[n(0)] StudyId, #[n(1)] UnitAttempt),
+    /// Suspend the process that this unit has left in its slot. Needs protocol 15.
+    #[n(8)]
+    Suspend(#[n(0)] StudyId, #[n(1)] UnitAttempt),
+    /// End the process that was suspended after this unit.
+    #[n(9)]
+    EndSuspended(#[n(0)] StudyId, #[n(1)] UnitAttempt),
 }
 
 /// The S3 object that a shard was downloaded from, or [`Origin::MIRROR`].

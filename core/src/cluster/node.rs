@@ -7,6 +7,7 @@
 
 mod corrupt_copies;
 mod slot;
+mod suspended;
 
 use super::message::{
     Incarnation, LeaderMessage, Message, NodeMessage, NodeReport, Origin, checksum_of,
@@ -14,12 +15,13 @@ use super::message::{
 use super::record::StudyId;
 use crate::curve::CurvePart;
 use crate::engine::{Event, Start, UnitAttempt};
-use crate::ids::{Digest, NodeId, SlotId, Stamp, Term, Timestamp};
+use crate::ids::{Digest, NodeId, SlotId, Stamp, Term, Timestamp, TrialId};
 use crate::resources::{Capacity, Labels};
 use crate::unit::Failure;
 use corrupt_copies::CorruptCopies;
 use slot::{QueuedUnit, Slot, UnitStatus};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use suspended::SuspendedProcesses;
 
 /// The properties of a node that are fixed for the lifetime of its process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -123,6 +125,10 @@ pub enum NodeCommand {
     Leave,
     /// Let a slot's running unit end at its next save, or after its current partition.
     Shorten(SlotId),
+    /// Suspend the resident process of an idle slot. The trial's next unit on this node continues it.
+    Suspend(SlotId, StudyId, TrialId),
+    /// Terminate a trial's suspended process.
+    EndSuspended(StudyId, TrialId),
 }
 
 /// The state machine of a node.
@@ -139,6 +145,7 @@ pub struct Node {
     /// Deduplicates downloads, because the leader repeats its command during a long one.
     downloading: BTreeSet<Digest>,
     corrupt: CorruptCopies,
+    suspended: SuspendedProcesses,
     commands: VecDeque<NodeCommand>,
 }
 
@@ -158,6 +165,7 @@ impl Node {
             interrupted_units,
             downloading: BTreeSet::new(),
             corrupt: CorruptCopies::default(),
+            suspended: SuspendedProcesses::default(),
             commands: VecDeque::new(),
         }
     }
@@ -260,6 +268,12 @@ impl Node {
                 }
             }
             LeaderMessage::Stop(study, attempt) => self.stop(now, study, attempt),
+            LeaderMessage::Suspend(study, attempt) => self.suspend(study, attempt),
+            LeaderMessage::EndSuspended(study, attempt) => {
+                if self.suspended.remove(study, &attempt) {
+                    self.commands.push_back(NodeCommand::EndSuspended(study, attempt.unit.trial));
+                }
+            }
             LeaderMessage::Shorten(study, attempt) => {
                 let Some(slot) = self.slot(attempt.slot) else { return };
                 if slot.is_running(study, &attempt) {
@@ -294,8 +308,18 @@ impl Node {
             self.unit_ended(now, study, Event::UnitFailed(attempt, Failure::Stopped), None);
         } else if slot.is_running(study, &attempt) {
             self.commands.push_back(NodeCommand::Stop(attempt.slot));
-        } else if slot.release(study, &attempt) {
+        } else if slot.release(study, &attempt).is_some() {
             self.vacate(attempt.slot);
+        }
+    }
+
+    fn suspend(&mut self, study: StudyId, last: UnitAttempt) {
+        let Some(slot) = self.slot(last.slot) else { return };
+        if let Some(state) = slot.release(study, &last)
+            && slot.take_resident()
+        {
+            self.suspended.insert(study, last, state);
+            self.commands.push_back(NodeCommand::Suspend(last.slot, study, last.unit.trial));
         }
     }
 
@@ -329,6 +353,10 @@ impl Node {
 
     fn run_next(&mut self, now: Timestamp, id: SlotId) {
         if let Some((study, start)) = self.slot(id).and_then(|slot| slot.run_next(now)) {
+            if self.suspended.hand_to(study, &start.attempt) {
+                let trial = start.attempt.unit.trial;
+                self.commands.push_back(NodeCommand::EndSuspended(study, trial));
+            }
             self.commands.push_back(NodeCommand::Run(study, start));
         }
     }
@@ -365,7 +393,8 @@ impl Node {
                 self.unit_ended(now, study, Event::UnitFailed(attempt, Failure::Hung(why)), None);
             }
         }
-        for UnitStatus { study, event, stamp } in self.slot_statuses() {
+        let statuses = self.slot_statuses().into_iter().chain(self.suspended.reminders());
+        for UnitStatus { study, event, stamp } in statuses {
             self.send(NodeMessage::Event(study, event, stamp));
         }
         for blob in self.corrupt.due_notices() {
@@ -388,7 +417,8 @@ impl Node {
         }
         let mut held: BTreeMap<Digest, Stamp> = blobs.into_iter().collect();
         self.corrupt.listed(|blob| held.contains_key(blob));
-        let statuses = self.slot_statuses();
+        let mut statuses = self.slot_statuses();
+        statuses.extend(self.suspended.statuses());
         // Include checkpoints that were written after the listing started.
         held.extend(
             statuses

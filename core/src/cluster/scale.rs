@@ -166,6 +166,8 @@ impl World {
                 }
                 ClusterCommand::Stop { .. }
                 | ClusterCommand::Shorten { .. }
+                | ClusterCommand::Suspend { .. }
+                | ClusterCommand::EndSuspended { .. }
                 | ClusterCommand::Download { .. } => {}
                 ClusterCommand::Ask { node } => {
                     let report = self.report(node);

@@ -112,7 +112,10 @@ impl Engine {
     fn propose_trials(&mut self) {
         let slots = self.view.slots_len().min(self.bounds.units_max) as u64;
         for _ in 0..PROPOSAL_BATCH_MAX {
-            let active = self.active_trials.runnable_len() as u64;
+            // A trial that waits for a slot on its own node leaves those of the others free.
+            let is_limited = self.study.creation.spec.search.concurrency.is_some();
+            let blocked = if is_limited { 0 } else { self.blocked_len() };
+            let active = self.active_trials.runnable_len().saturating_sub(blocked) as u64;
             if slots > 0
                 && active < active_max(&self.study, slots)
                 && self.offer_slot(active < slots)

@@ -64,7 +64,11 @@ impl AskTell {
         let (entries, curve_gp) = Default::default();
         let mut session =
             Self { study, now, node, attempts: 0, checkpoint, open, entries, curve_gp };
-        session.record(Record::TermBegan { term, numerics: Digest::of(b"caller") })?;
+        session.record(Record::TermBegan {
+            term,
+            numerics: Digest::of(b"caller"),
+            rules: Some(crate::record::RULES),
+        })?;
         Ok(session)
     }
 

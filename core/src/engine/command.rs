@@ -28,6 +28,10 @@ pub enum Command {
     Rest,
     /// Let this unit save and end after its current partition.
     ShortenUnit(UnitAttempt),
+    /// Suspend the process that this unit has left in its slot, and free the slot.
+    Suspend(UnitAttempt),
+    /// End the process that was suspended after this unit.
+    EndSuspended(UnitAttempt),
 }
 
 /// The command to start a unit.

@@ -115,7 +115,9 @@ impl Engine {
                 |engine: &Self| nodes.iter().find_map(|node| engine.planner.idle_slot(*node));
             if idle(self).is_none() || self.slots_held() >= self.bounds.units_max {
                 // With a bound of zero, the coordinator is only delivering an event.
-                if self.bounds.units_max == 0 || !self.park_for(id, |node| nodes.contains(&node)) {
+                if self.bounds.units_max == 0
+                    || !self.park_for(id, |slot| nodes.contains(&slot.node))
+                {
                     continue;
                 }
             }

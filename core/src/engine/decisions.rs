@@ -6,7 +6,7 @@ use super::repeats::{NextRepeat, next_repeat};
 use super::suggestions::{Proposal, Suggestions};
 use crate::ids::{Epoch, TrialId};
 use crate::policy::{Boundary, Policy, Successor, decide, policy};
-use crate::record::{JournalEntry, Origin, Record};
+use crate::record::{JournalEntry, Origin, RULES, Record};
 use crate::study::Study;
 use crate::value::Config;
 use thiserror::Error;
@@ -62,8 +62,10 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
         match &entry.record {
             _ if study.awaits_upgrade() => {}
             record if study.has_legs() && is_step(&study, &*policy, record) => {
-                decisions += 1;
-                check_step(&study, &mut suggestions, record)?;
+                if study.rules == Some(RULES) {
+                    decisions += 1;
+                    check_step(&study, &mut suggestions, record)?;
+                }
             }
             Record::TrialProposed {
                 trial,
@@ -114,6 +116,7 @@ pub fn check_decisions(journal: &[JournalEntry]) -> Result<usize, DecisionMismat
             | Record::TrialRetried { .. }
             | Record::TrialSteered { .. }
             | Record::SearchChanged(_)
+            | Record::TrialRestarted { .. }
             | Record::TrialRevised { .. } => {
                 suggestions = Suggestions::of(&study);
             }

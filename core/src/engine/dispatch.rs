@@ -58,6 +58,11 @@ impl Engine {
         if self.residents.mark_ready(id) {
             return;
         }
+        if self.home_of(id).is_some() {
+            self.planner.remove(id);
+            self.suspended.ready.insert(id);
+            return;
+        }
         if self.needs_witness(id) {
             self.planner.remove(id);
             self.confirmations.ready.insert(id);
@@ -88,6 +93,7 @@ impl Engine {
     pub(super) fn dequeue_trial(&mut self, trial: TrialId) {
         self.planner.remove(trial);
         self.confirmations.ready.remove(&trial);
+        self.suspended.ready.remove(&trial);
     }
 
     /// Whether the checkpoint that a trial continues from, if any, is on a live node.
@@ -130,6 +136,7 @@ impl Engine {
             return;
         }
         self.revise_idle_trials();
+        self.continue_suspended();
         self.start_confirmations();
         let keeps_slots = self.study.creation.spec.workload().keeps_slots();
         // A hopping unit is a small part of its trial, which falls behind while it waits. A program's
@@ -194,6 +201,9 @@ impl Engine {
         let closes_epoch = self.study.closes_epoch(trial);
         let epochs = Some(self.study.epochs_of(trial));
         self.running.insert(attempt, kind, self.is_suspect(planned.trial), self.now);
+        if self.needs_its_process(trial) && !self.is_backup(&attempt) {
+            history.get_or_insert_default().needs_its_process = Some(true);
+        }
         let route = self.route_of(&attempt);
         self.note_route(planned.slot, route.as_ref());
         if route.is_some() {

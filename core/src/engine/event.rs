@@ -118,6 +118,10 @@ pub enum Event {
     /// A user has pressed Ctrl-C: a pause that hardly waits for running units. Never stored or sent.
     #[n(22)]
     InterruptRequested,
+    /// A process is suspended since this unit, which has made this checkpoint. Sent every few seconds,
+    /// and to every new leader.
+    #[n(23)]
+    ProcessSuspended(#[n(0)] UnitAttempt, #[n(1)] Digest),
 }
 
 impl Event {
@@ -163,6 +167,7 @@ impl Event {
         match self {
             Event::UnitRunning(attempt)
             | Event::UnitReported(attempt, _)
+            | Event::ProcessSuspended(attempt, _)
             | Event::UnitFinished(attempt, _)
             | Event::UnitFailed(attempt, _) => attempt.slot.node == node,
             _ => false,

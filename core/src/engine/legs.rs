@@ -82,17 +82,15 @@ impl Engine {
         true
     }
 
-    /// Ends a process that has reached the end of a leg in a deterministic study. Its next leg then starts
-    /// with a restart on any number of slots, so what that costs does not depend on them.
-    pub(super) fn evict_after_leg(&mut self, id: TrialId) {
+    /// Suspends a process that has reached the end of a leg in a deterministic study. That happens on any
+    /// number of slots, so what it costs a program that cannot be suspended does not depend on them.
+    pub(super) fn suspend_after_leg(&mut self, id: TrialId) {
         let (Some(trial), Some(legs)) = (self.study.trial(id), self.study.legs.of(id)) else {
             return;
         };
-        let is_at_pause = legs.legs.iter().any(|leg| leg.until == Some(trial.last_epoch().0))
-            && legs.no_curve_from.is_none()
-            && !trial.is_at_snapshot();
+        let is_at_pause = legs.pauses_at() == Some(trial.last_epoch().0) && !trial.is_at_snapshot();
         if is_at_pause && trial.own_epochs.is_none() && self.study.width().is_some() {
-            self.evict(id);
+            self.suspend(id);
         }
     }
 }

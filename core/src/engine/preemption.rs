@@ -101,7 +101,7 @@ impl Engine {
     /// How many trials would start now if they had slots.
     pub(crate) fn queued_len(&self) -> usize {
         if self.accepts_units() && !self.study.awaits_upgrade() {
-            self.planner.ready_len()
+            self.planner.ready_len() + self.suspended.ready.len()
         } else {
             0
         }
@@ -117,9 +117,10 @@ impl Engine {
         let first = self.planner.first_ready().and_then(|id| self.study.trial(id));
         let has_data =
             |trial| self.study.open_steps(trial).iter().any(|it| self.view.serves(node, *it));
+        let is_at_home = |trial: &TrialId| self.home_of(*trial).is_some_and(|it| it.node == node);
         self.view.has_slot(SlotId { node, index: 0 })
             && self.view.node(node).is_some_and(|it| it.takes_units())
-            && first.is_some_and(has_data)
+            && (first.is_some_and(has_data) || self.suspended.ready.iter().any(is_at_home))
     }
 
     /// The process in a slot, if it can be preempted. `None` if the slot is freed after each unit anyway.
@@ -192,7 +193,7 @@ impl Engine {
                 unit.copied().into_iter().for_each(|it| self.outbox.push(Command::ShortenUnit(it)));
             }
             if self.active_trials.undecided().contains(&trial) {
-                self.evict(trial);
+                self.suspend(trial);
             }
         }
         new

@@ -1,6 +1,6 @@
 //! Trials that are live processes. Such a trial keeps its slot between units, because moving it
 //! would restart it. It leaves when it ends or fails, or when it is parked: it waits for a policy,
-//! and another trial needs the slot.
+//! and another trial needs the slot. Its process is then [suspended](super::suspension).
 
 use super::costs::UnitKind;
 use super::preemption::UNPROVEN_MILLIS_MAX;
@@ -127,21 +127,30 @@ impl Engine {
         if is_current && !is_placed && is_unknown && self.is_idle(last.slot) {
             self.attempts.forget_orphan(id);
             self.reserve(last);
-            self.evict_after_leg(id);
+            self.suspend_after_leg(id);
             self.reschedule(id);
         }
     }
 
-    /// Ends the trial's waiting process, if it has one.
-    pub(super) fn evict(&mut self, trial: TrialId) {
-        let Some(last) = self.residents.remove(trial) else { return };
+    /// Frees the slot of the trial's waiting process, and returns its last unit.
+    pub(super) fn release_resident(&mut self, trial: TrialId) -> Option<UnitAttempt> {
+        let last = self.residents.remove(trial)?;
         self.with_planner(|planner, situation| planner.release(last.slot, situation));
         self.running.mark_changed(last.slot);
-        self.outbox.push(Command::StopUnit(last));
+        Some(last)
+    }
+
+    /// Ends the trial's waiting or suspended process, if it has one.
+    pub(super) fn evict(&mut self, trial: TrialId) {
+        self.end_suspended(trial);
+        if let Some(last) = self.release_resident(trial) {
+            self.outbox.push(Command::StopUnit(last));
+        }
     }
 
     /// Evicts from one node, or from all.
     pub(super) fn evict_all(&mut self, node: Option<NodeId>) {
+        self.end_all_suspended(node);
         let all = self.residents.slots.iter();
         let affected = all.filter(|(slot, _)| node.is_none_or(|node| slot.node == node));
         for trial in affected.map(|(_, trial)| *trial).collect::<Vec<_>>() {
@@ -183,6 +192,7 @@ impl Engine {
 
     /// Before a pause: collects the last saves of the processes that make one, and evicts the others.
     pub(super) fn wind_down_residents(&mut self) {
+        self.end_all_suspended(None);
         for id in self.residents.all().collect::<Vec<_>>() {
             let trial = &self.study.trials[id.0 as usize];
             if trial.undecided || !self.saves_on_stop(trial) {
@@ -244,26 +254,26 @@ impl Engine {
     pub(super) fn park_one(&mut self) -> bool {
         let excluded = self.view.excluded().clone();
         let ready = self.planner.first_ready();
-        ready.is_some_and(|ready| self.park_for(ready, |node| !excluded.contains(&node)))
+        ready.is_some_and(|ready| self.park_for(ready, |slot| !excluded.contains(&slot.node)))
     }
 
-    /// Parks one waiting process on a node that suits the trial `ready`; false if there is none.
+    /// Parks one waiting process in a slot that suits the trial `ready`; false if there is none.
     pub(super) fn park_for(
         &mut self,
         ready: TrialId,
-        is_suitable: impl Fn(NodeId) -> bool,
+        is_suitable: impl Fn(SlotId) -> bool,
     ) -> bool {
         // The median rule waits at every epoch, and only for earlier trials. Parking for a later one
-        // would restart every trial at every epoch.
+        // would suspend every trial at every epoch.
         let is_median = self.starts_in_order();
         let waiting = self.residents.trials.iter().filter(|(trial, last)| {
-            is_suitable(last.slot.node)
+            is_suitable(last.slot)
                 && self.active_trials.undecided().contains(trial)
                 && (!is_median || ready < **trial)
         });
         let cheapest = waiting.min_by_key(|(_, last)| last.unit.epoch).map(|(trial, _)| *trial);
         let Some(trial) = cheapest else { return false };
-        self.evict(trial);
+        self.suspend(trial);
         true
     }
 }

@@ -11,7 +11,7 @@ use crate::membership::NodeStatus;
 use crate::program::{Annotations, Exit, ProgramOutput};
 use crate::record::{Commit, Decision, Pause, Record, TrialEnd};
 use crate::trouble::Others;
-use crate::unit::{Failure, Unit, UnitOutput, UnitStep};
+use crate::unit::{Discard, Failure, Unit, UnitOutput, UnitStep};
 
 /// A unit whose model panics this many times in a row fails its trial.
 pub(crate) const PANICS_MAX: u32 = 3;
@@ -170,6 +170,7 @@ impl Engine {
                 output.program.and_then(|program| program.annotations),
             );
         }
+        self.note_continued(&attempt);
         let unit = attempt.unit;
         let is_snapshot = output.is_snapshot();
         // A part of an epoch says nothing about the speed of a trial or node.
@@ -288,6 +289,7 @@ impl Engine {
                 return self.reschedule(trial);
             }
             Failure::Stopped => return self.reschedule(trial),
+            Failure::SaveDiscarded(Discard::All, why) => return self.start_over(attempt, why),
             Failure::CodeChanged(files) => {
                 self.control.unaccepted_edit = Some(files.clone());
                 return self.reschedule(trial);
@@ -304,6 +306,7 @@ impl Engine {
             }
             _ => {}
         }
+        self.end_suspended(trial);
         let unit = attempt.unit;
         let fence = attempt.fence;
         let slot = attempt.slot;
@@ -360,7 +363,7 @@ impl Engine {
             return self.record(Record::TrialEnded { trial: id, end: TrialEnd::Failed(failure) });
         }
         let is_decided = epoch <= trial.decided || trial.awaits_exit;
-        self.evict_after_leg(id);
+        self.suspend_after_leg(id);
         let decision = if is_decided {
             Some(Decision::Continue)
         } else {

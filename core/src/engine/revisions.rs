@@ -22,6 +22,7 @@ impl Engine {
         }
         for trial in self.active_trials.trials().collect::<Vec<_>>() {
             if self.needs_current_code(trial) {
+                self.end_suspended(trial);
                 self.record(Record::TrialRevised { trial, fence: self.attempts.newest() });
                 self.reschedule(trial);
                 self.admit_reopened_trials();

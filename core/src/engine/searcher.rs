@@ -161,6 +161,7 @@ fn changes_results(record: &Record) -> bool {
         Record::TrialEnded { .. }
         | Record::TrialRolledBack { .. }
         | Record::TrialRetried { .. }
+        | Record::TrialRestarted { .. }
         | Record::TrialRevised { .. }
         | Record::TrialSteered { .. }
         | Record::StudyRevised(_)

@@ -45,6 +45,8 @@ fn idle_share(trials: u32, epochs: u32, nodes: &[&[(u32, u32)]]) -> f64 {
                     Command::ReleaseState(_)
                     | Command::StopUnit(_)
                     | Command::ShortenUnit(_)
+                    | Command::Suspend(_)
+                    | Command::EndSuspended(_)
                     | Command::Rest => {}
                 }
             }

@@ -6,6 +6,8 @@ use crate::random::Random;
 use crate::seed::Seed;
 use crate::space::{Domain, Scale, Space};
 use crate::spec::{Inputs, PolicyKind, SamplerKind};
+use crate::unit::Discard;
+use std::collections::BTreeSet;
 
 pub(super) fn range(low: f64, high: f64) -> Space {
     Space::from([("x", Domain::Float { low, high, scale: Scale::Linear, points: None })])
@@ -29,6 +31,10 @@ pub(super) struct Processes {
     running: Vec<Start>,
     /// The trial whose process is in each slot.
     pub(super) alive: BTreeMap<SlotId, TrialId>,
+    /// The trials whose processes are suspended.
+    pub(super) suspended: BTreeSet<TrialId>,
+    /// Whether there is memory for any.
+    pub(super) can_suspend: bool,
     /// The trial of each process that was started.
     pub(super) starts: Vec<TrialId>,
     /// The recorded epochs that new processes had to train again.
@@ -47,6 +53,8 @@ impl Processes {
             rng: Seed::of_trial_number(seed, 0).into(),
             running: Vec::new(),
             alive: BTreeMap::new(),
+            suspended: BTreeSet::new(),
+            can_suspend: true,
             starts: Vec::new(),
             repeated_epochs: 0,
             is_edited: false,
@@ -66,6 +74,11 @@ impl Processes {
                 match command {
                     Command::StartUnit(start) => self.running.push(start),
                     Command::StopUnit(attempt) => drop(self.alive.remove(&attempt.slot)),
+                    Command::Suspend(last) => {
+                        let trial = self.alive.remove(&last.slot);
+                        self.suspended.extend(trial.filter(|_| self.can_suspend));
+                    }
+                    Command::EndSuspended(last) => drop(self.suspended.remove(&last.unit.trial)),
                     _ => {}
                 }
             }
@@ -79,9 +92,17 @@ impl Processes {
             return false;
         }
         let index = (self.rng.uniform() * self.running.len() as f64) as usize;
-        let Start { attempt, config, revision, .. } = self.running.remove(index);
+        let Start { attempt, config, revision, history, .. } = self.running.remove(index);
         let Unit { trial, epoch, step } = attempt.unit;
+        if step != UnitStep::Validate && self.suspended.remove(&trial) {
+            self.alive.insert(attempt.slot, trial);
+        }
         if step != UnitStep::Validate && self.alive.get(&attempt.slot) != Some(&trial) {
+            if history.is_some_and(|it| it.needs_its_process.is_some()) {
+                let failure = Failure::SaveDiscarded(Discard::All, "no memory".to_owned());
+                self.send(Event::UnitFailed(attempt, failure));
+                return true;
+            }
             if self.is_edited {
                 self.send(Event::UnitFailed(attempt, Failure::CodeChanged("train.py".to_owned())));
                 return true;
@@ -107,6 +128,7 @@ impl Processes {
     /// Ends all processes, and continues from the journal in a new one.
     pub(super) fn restart(&mut self) {
         self.alive.clear();
+        self.suspended.clear();
         self.running.clear();
         self.leader = self.leader.successor().0;
         self.send(joined(1, 1, offer(self.slots, [0])));

@@ -35,7 +35,8 @@ fn a_waiting_trial_is_parked_only_if_another_needs_its_slot() {
         study.spec.search.policy = PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 2 };
         let (mut leader, attempts) = Leader::with_nodes(study, [offer(slots, [0])]);
         let commands = epoch(&mut leader, attempts[0], 1.0);
-        assert_eq!((evicts(&commands), started(&commands).len()), (is_parked, is_parked.into()));
+        let suspends = commands.iter().any(|command| matches!(command, Command::Suspend(_)));
+        assert_eq!((suspends, started(&commands).len()), (is_parked, is_parked.into()));
     }
 }
 

@@ -18,7 +18,7 @@ fn interrupted(
         run.step();
     }
     let starts_before = run.starts.len();
-    let mut live: Vec<TrialId> = run.alive.values().copied().collect();
+    let mut live: Vec<TrialId> = run.alive.values().chain(&run.suspended).copied().collect();
     if !is_killed {
         run.send(Event::PauseRequested);
         run.run();
@@ -53,9 +53,9 @@ proptest! {
         prop_assert!(run.repeated_epochs <= recorded);
     }
 
-    /// These policies park a trial at a rung, with or without an interruption.
+    /// These policies suspend a trial at a rung.
     #[test]
-    fn a_parking_policy_restarts_a_trial_once_per_rung_and_once_if_it_was_live(
+    fn a_pausing_policy_restarts_a_trial_only_if_it_was_live(
         policy in prop::sample::select(vec![
             PolicyKind::Halving { min_epochs: 1, eta: 2, cohort: 4 },
             PolicyKind::Hyperband { min_epochs: 1, eta: 2, epochs: EPOCHS, trials: None },
@@ -67,9 +67,8 @@ proptest! {
         let run = Processes::new(program_study(8, EPOCHS, policy), slots, false, seed);
         let (run, live, _) = interrupted(run, steps, is_killed);
         for trial in &run.study().trials {
-            let rungs_passed = [1, 2].iter().filter(|rung| trial.last_epoch().0 > **rung).count();
             let starts = run.starts.iter().filter(|id| **id == trial.id).count();
-            prop_assert!(starts <= 1 + rungs_passed + usize::from(live.contains(&trial.id)));
+            prop_assert!(starts <= 1 + usize::from(live.contains(&trial.id)));
         }
     }
 
@@ -83,8 +82,7 @@ proptest! {
         let (run, live, _) = interrupted(run, steps, is_killed);
         for trial in &run.study().trials {
             let starts = run.starts.iter().filter(|id| **id == trial.id).count();
-            // One that waits for its generation may be parked.
-            prop_assert!(starts <= 2 + usize::from(live.contains(&trial.id)));
+            prop_assert!(starts <= 1 + usize::from(live.contains(&trial.id)));
         }
         prop_assert_eq!(run.study().repeated_epochs, 0);
     }

@@ -4,6 +4,7 @@
 //! and otherwise starts a new one. The last part of the budget goes to the best paused trials. Each such
 //! step depends on a [`View`] alone, so one policy serves the arrival order and the deterministic one.
 
+mod blind;
 mod ledger;
 mod opening;
 mod rungs;

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parked_program_repeats_its_epochs() {
+    fn a_suspended_program_repeats_no_epoch() {
         let policy = PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 9 };
         let rows = (0..50).map(|row| (vec![f64::from(row)], vec![f64::from(row); 9]));
         let curves = Curves::new(rows.collect());
@@ -231,7 +231,7 @@ mod tests {
             curves.study(&case).1.epochs
         };
         assert_eq!(epochs(false), 9.0 + 3.0 * 2.0 + 6.0);
-        assert!((22.0..=9.0 + 3.0 * 3.0 + 9.0).contains(&epochs(true)), "{}", epochs(true));
+        assert_eq!(epochs(true), epochs(false));
     }
 
     #[test]

@@ -21,6 +21,8 @@ impl World {
         let violation = match order {
             LeaderMessage::Report
             | LeaderMessage::Stop(..)
+            | LeaderMessage::Suspend(..)
+            | LeaderMessage::EndSuspended(..)
             | LeaderMessage::Drain
             | LeaderMessage::Leave => None,
             LeaderMessage::Shorten(study, attempt) => {

@@ -8,7 +8,7 @@ use crate::cluster::{Incarnation, StudyId};
 use crate::engine::{Start, UnitAttempt};
 use crate::ids::{Digest, NodeId, SlotId, Timestamp, TrialId};
 use crate::resources::Capacity;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The numerics class of most machines.
@@ -50,6 +50,7 @@ pub(super) struct Machine {
     pub(super) jobs: BTreeMap<SlotId, Job>,
     /// Users' processes that wait between two units.
     pub(super) processes: BTreeMap<SlotId, (StudyId, TrialId)>,
+    pub(super) suspended: BTreeSet<(StudyId, TrialId)>,
     pub(super) disk: Disk,
     /// The units that were running when the last process died.
     pub(super) interrupted_units: Vec<(StudyId, UnitAttempt)>,
@@ -77,6 +78,7 @@ impl Machine {
             gone: false,
             jobs: BTreeMap::new(),
             processes: BTreeMap::new(),
+            suspended: BTreeSet::new(),
             disk: Disk::default(),
             interrupted_units: Vec::new(),
             slowness: spec.slowness,
@@ -143,6 +145,7 @@ impl Machine {
         self.node = None;
         self.jobs.clear();
         self.processes.clear();
+        self.suspended.clear();
         self.frozen_until = Timestamp(0);
         self.silent_since.get_or_insert(now);
         self.disk.restart();

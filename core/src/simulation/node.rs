@@ -11,7 +11,7 @@ use crate::cluster::node::{NodeCommand, NodeEvent};
 use crate::engine::{Event, Start, UnitAttempt};
 use crate::ids::{Digest, PartitionId, SlotId, Timestamp};
 use crate::program::ProgramOutput;
-use crate::unit::{Failure, UnitOutput, UnitStep};
+use crate::unit::{Discard, Failure, UnitOutput, UnitStep};
 
 /// The interval of a node's heartbeat tick.
 const HEARTBEAT_MILLIS: u64 = 1000;
@@ -88,6 +88,14 @@ impl World {
                 }
             }
             NodeCommand::Vacate(slot) => drop(machine.processes.remove(&slot)),
+            NodeCommand::Suspend(slot, ..) => {
+                // Memory is sometimes short.
+                let process = machine.processes.remove(&slot);
+                machine.suspended.extend(process.filter(|_| self.rng.bernoulli(0.9)));
+            }
+            NodeCommand::EndSuspended(study, trial) => {
+                machine.suspended.remove(&(study, trial));
+            }
             NodeCommand::Abandon(slot) => {
                 self.stats.abandoned += 1;
                 machine.jobs.remove(&slot);
@@ -263,6 +271,8 @@ impl World {
         let onward: Option<Vec<PartitionId>> =
             job.onward.as_ref().map(|all| all.iter().take_while(is_here).copied().collect());
         let machine = &mut self.machines[machine_index];
+        let was_suspended =
+            unit.step != UnitStep::Validate && machine.suspended.remove(&(study, unit.trial));
         if machine.full_until > self.now && unit.step != UnitStep::Validate {
             return Err(Failure::StorageFull("by chance".to_owned()));
         }
@@ -288,7 +298,10 @@ impl World {
         }
         let waiting = machine.processes.remove(&attempt.slot);
         if plan.program.is_some() {
-            let continues = waiting == Some((study, unit.trial));
+            let continues = waiting == Some((study, unit.trial)) || was_suspended;
+            if history.needs_its_process.is_some() && trains && !continues {
+                return Err(Failure::SaveDiscarded(Discard::All, "by chance".to_owned()));
+            }
             let restarts = !continues && unit.step != UnitStep::Validate;
             let repeated_epochs =
                 if restarts && plan.snapshots == 0 { unit.epoch.0 - 1 } else { 0 };

@@ -77,7 +77,7 @@ pub(super) fn check_study(world: &World, id: StudyId, listed: &CatalogEntry) -> 
 fn check_disks(world: &World) -> Result<(), String> {
     let live: Vec<_> = world.machines.iter().filter(|m| m.is_up() && !m.is_draining()).collect();
     for machine in &live {
-        if let Some((study, trial)) = machine.processes.values().next() {
+        if let Some((study, trial)) = machine.processes.values().chain(&machine.suspended).next() {
             return Err(format!(
                 "the process of {trial} of {study} outlives it on {}",
                 machine.incarnation()

@@ -126,7 +126,10 @@ impl Study {
     fn apply_record(&mut self, record: &Record) -> Result<(), Contradiction> {
         match record {
             Record::StudyCreated(_) => return Err(Contradiction::Creation),
-            Record::TermBegan { term, numerics } => self.start_term(*term, *numerics)?,
+            Record::TermBegan { term, numerics, rules } => {
+                self.start_term(*term, *numerics)?;
+                self.rules = *rules;
+            }
             Record::TrialProposed { trial, config, from, origin, leg } => {
                 self.propose(*trial, config, *from, *origin)?;
                 self.legs.push(*trial, *leg);
@@ -181,6 +184,11 @@ impl Study {
             Record::StudyCleaned => self.clean(),
             Record::StudyUpgraded => self.upgrade = self.upgraded_from().map(Upgrade::From),
             Record::TrialRevised { trial, fence } => self.revise_trial(*trial, *fence)?,
+            Record::TrialRestarted { trial, fence, reason } => {
+                self.active_trial_mut(*trial, record)?;
+                self.start_over(*trial, *fence);
+                self.warn(reason, *trial);
+            }
             Record::SearchChanged(search) => self.change_search(search),
             Record::TrialAnnotated { trial, annotations } => {
                 let epoch = self.active_trial_mut(*trial, record)?.epoch;
@@ -346,7 +354,6 @@ impl Study {
         }
         let skipped = self.skipped_by(trial, commit);
         self.takes_whole_visits |= commit.output.visit().is_some_and(|visit| visit.is_whole);
-        let is_deterministic = self.has_legs() && self.width().is_some();
         let trial = &mut self.trials[id.0 as usize];
         let has_resumed = commit.output.program.as_ref().and_then(|it| it.has_resumed);
         self.resumes = has_resumed.filter(|_| trial.has_saved()).or(self.resumes);
@@ -354,7 +361,7 @@ impl Study {
         let spec = &self.creation.spec;
         let objective = &spec.objective;
         trial.commit(commit, &skipped, spec, loss_breaks_ties);
-        self.legs.observe(commit, trial, is_deterministic);
+        self.legs.observe(commit);
         let pins =
             || Population::of(spec).is_some_and(|population| population.pins(commit.unit.epoch));
         if commit.unit.step == UnitStep::Validate && pins() {

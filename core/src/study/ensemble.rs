@@ -14,7 +14,11 @@ impl Study {
     /// Families take turns, since models that differ correct each other's errors.
     pub fn ensemble(&self) -> Vec<(TrialId, Best)> {
         let Some((winner, best)) = self.best() else { return Vec::new() };
-        let others = self.top.iter().filter(|id| **id != winner);
+        let others = self
+            .top
+            .iter()
+            .take(self.creation.spec.keep.unwrap_or(0) as usize)
+            .filter(|id| **id != winner);
         let mut turns = BTreeMap::new();
         let mut members: Vec<(u32, TrialId, Best)> = Vec::new();
         for trial in [&winner].into_iter().chain(others).filter_map(|id| self.trial(*id)) {

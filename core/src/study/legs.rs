@@ -1,10 +1,9 @@
-//! What `auto` has handed out, and what a study's records show of the cost of a restart.
+//! What `auto` has handed out, and what its trials have had to train again.
 
 use super::Study;
-use super::view::{CURVE_EPOCHS_MIN, View};
+use super::view::View;
 use crate::ids::{Epoch, TrialId};
 use crate::policy::Auto;
-use crate::program::ProgramOutput;
 use crate::record::{Commit, Leg, TrialEnd};
 use crate::spec::{Inputs, Spec};
 use crate::trial::Trial;
@@ -34,7 +33,8 @@ pub(crate) struct Legs {
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct TrialLegs {
     pub(crate) legs: Vec<Leg>,
-    /// For each epoch that began with a restart, how many earlier ones were trained again.
+    /// The epochs that were trained again, by the [`Leg::from`] of the leg in which the trial started over.
+    /// What an interruption repeats is left out, so that no decision depends on one.
     pub(crate) restarts: BTreeMap<u32, u32>,
     /// The epoch that has shown its reports to be no learning curve.
     pub(crate) no_curve_from: Option<u32>,
@@ -60,49 +60,30 @@ impl Legs {
         self.epochs += u64::from(leg.epochs);
     }
 
-    /// `trial` has the commit already. If the study `is_deterministic`, each leg has started a process.
-    pub(super) fn observe(&mut self, commit: &Commit, trial: &Trial, is_deterministic: bool) {
-        let Some(own) = self.trials.get_mut(trial.id.0 as usize) else { return };
-        let epoch = commit.unit.epoch.0;
-        let Some(program) = &commit.output.program else { return };
-        let resumes_leg = epoch > 1 && own.legs.last().is_some_and(|leg| leg.from + 1 == epoch);
-        if let Some(repeated) = restart_cost(program, epoch, is_deterministic && resumes_leg) {
-            own.restarts.entry(epoch).or_insert(repeated);
+    pub(super) fn observe(&mut self, commit: &Commit) {
+        let Some(own) = self.trials.get_mut(commit.unit.trial.0 as usize) else { return };
+        let ranks_last = commit.output.program.as_ref().and_then(|it| it.ranks_last);
+        own.no_curve_from = own.no_curve_from.or(ranks_last.map(|_| commit.unit.epoch.0));
+    }
+
+    /// The trial starts over in its newest leg, after this many epochs.
+    pub(super) fn note_restart(&mut self, trial: TrialId, epochs: u32) {
+        if let Some(own) = self.trials.get_mut(trial.0 as usize)
+            && let Some(leg) = own.legs.last()
+        {
+            *own.restarts.entry(leg.from).or_default() += epochs;
         }
-        own.no_curve_from = own.no_curve_from.or(program.ranks_last.map(|_| epoch));
     }
 
-    /// How many legs there are.
-    pub(super) fn len(&self) -> usize {
-        self.trials.iter().map(|it| it.legs.len()).sum()
-    }
-
-    /// How many legs have recorded an epoch.
-    pub(super) fn started(&self, trials: &[Trial]) -> usize {
-        let count = |(own, trial): (&TrialLegs, &Trial)| {
-            own.legs.iter().filter(|leg| leg.from < trial.last_epoch().0).count()
-        };
-        self.trials.iter().zip(trials).map(count).sum()
+    /// How many processes its trials have started.
+    pub(super) fn starts(&self) -> usize {
+        self.trials_len() + self.trials.iter().map(|it| it.restarts.len()).sum::<usize>()
     }
 
     pub(super) fn observe_end(&mut self, trial: &Trial) {
         if trial.end == Some(TrialEnd::Completed) {
             self.first_length.get_or_insert(trial.last_epoch().0.max(1));
         }
-    }
-}
-
-/// How many epochs a restart before `epoch` has repeated, if this output shows one. Decisions use that,
-/// so it must not depend on timing if the restart `is_planned`.
-fn restart_cost(program: &ProgramOutput, epoch: u32, is_planned: bool) -> Option<u32> {
-    match program.has_resumed {
-        // Snapshots may have taken a part of the count.
-        Some(false) => Some(epoch - 1),
-        Some(true) => Some(program.repeated_epochs),
-        None if program.is_snapshot.is_some() => None,
-        // The report is from the process before, or Wallaby has doubted the save and emptied the folder.
-        None if is_planned => Some(0),
-        None => Some(program.repeated_epochs).filter(|it| *it > 0),
     }
 }
 
@@ -166,32 +147,6 @@ impl Study {
             / View::through(self, &vec![Epoch(u32::MAX); self.trials.len()]).length.mean
     }
 
-    /// How many epochs it takes to start a process: by how much a first epoch is longer than a later one.
-    /// It is the median over the trials that have had several of each process.
-    pub(crate) fn startup_epochs(&self) -> f64 {
-        let ratio = |trial: &Trial| {
-            let legs = self.legs.of(trial.id)?;
-            let (first, total) = (trial.first_millis? as f64, trial.compute_millis as f64);
-            let starts = 1 + legs.restarts.len() as u32;
-            let later =
-                (trial.last_epoch().0 + legs.restarts.values().sum::<u32>()).checked_sub(starts)?;
-            let epoch_millis = ((total - first * f64::from(starts)) / f64::from(later)).max(1.0);
-            (later >= CURVE_EPOCHS_MIN - 1)
-                .then(|| (first / epoch_millis - 1.0).clamp(0.0, later.into()))
-        };
-        let mut ratios: Vec<f64> = self.trials.iter().filter_map(ratio).collect();
-        ratios.sort_by(f64::total_cmp);
-        ratios.get(ratios.len() / 2).copied().unwrap_or(0.0)
-    }
-
-    /// The share of its compute that went into starting processes, if `auto` could not allow for that.
-    pub fn unplanned_startup_share(&self) -> Option<f64> {
-        self.width().filter(|_| self.has_legs() && self.creation.spec.workload().keeps_slots())?;
-        let starts = self.legs.len();
-        let startup = starts as f64 * self.startup_epochs();
-        Some(startup / (startup + self.epochs_trained().max(1) as f64))
-    }
-
     /// Whether `budget.trainings` decides when its search ends: it is still running, or has spent them.
     pub fn search_was_paid_for(&self) -> bool {
         let is_ended = matches!(self.phase, super::Phase::Ended(_));
@@ -203,29 +158,6 @@ impl Study {
         if let Some(search) = spec.search.without_curves() {
             spec.search = search;
             self.legs = Legs::default();
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_cost_of_a_planned_restart_does_not_depend_on_timing() {
-        for (has_resumed, is_snapshot, repeated_epochs, is_planned, expected) in [
-            (Some(true), None, 0, true, Some(0)),
-            (None, None, 0, true, Some(0)),
-            (None, None, 4, true, Some(0)),
-            (None, Some(true), 3, true, None),
-            (Some(false), None, 1, true, Some(4)),
-            (Some(true), None, 1, true, Some(1)),
-            (None, None, 0, false, None),
-            (None, None, 4, false, Some(4)),
-        ] {
-            let program =
-                ProgramOutput { has_resumed, is_snapshot, repeated_epochs, ..Default::default() };
-            assert_eq!(restart_cost(&program, 5, is_planned), expected, "{program:?}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //! warnings.
 
 use super::{Contradiction, Phase, Study};
-use crate::ids::{Digest, Epoch, TrialId};
+use crate::ids::{Digest, Epoch, Fence, TrialId};
 use crate::program::Annotations;
 use crate::record::{Commit, Conclusion, TrialEnd};
 use crate::trial::{Best, Trial};
@@ -139,13 +139,24 @@ impl Study {
             .filter(|other| **other != id && self.trials[other.0 as usize].end.is_some());
         let mut top: Vec<_> = others.chain([&id]).filter_map(|other| self.ranked(*other)).collect();
         top.sort_by(|a, b| self.compare(a, b));
-        for (dropped, _) in top.split_off(top.len().min(keep as usize)) {
+        let mut front = Vec::new();
+        if keep > 0 && self.keeps_front() {
+            let trials = top.iter().map(|(id, _)| &self.trials[id.0 as usize]).collect();
+            front.extend(self.front_among(trials).iter().map(|trial| trial.id));
+        }
+        let others = top.len().min(keep as usize)..;
+        for (dropped, _) in top.extract_if(others, |(id, _)| !front.contains(id)) {
             let trial = &mut self.trials[dropped.0 as usize];
             if trial.repeat_of().is_none() {
                 trial.kept_best = None;
             }
         }
         self.top = top.into_iter().map(|(id, _)| id).collect();
+    }
+
+    /// Whether all trials on the Pareto front are among the top trials. Earlier releases deleted their files.
+    pub(crate) fn keeps_front(&self) -> bool {
+        self.rules.is_some() && self.creation.spec.objectives().nth(1).is_some()
     }
 
     pub(super) fn discard_all_results(&mut self) {
@@ -170,6 +181,18 @@ impl Study {
             (self.phase, self.fails_always) = (Phase::Running, false);
         }
         Ok(())
+    }
+
+    /// See [`crate::record::Record::TrialRestarted`].
+    pub(super) fn start_over(&mut self, id: TrialId, fence: Fence) {
+        self.remove_standings(id, Epoch(1));
+        let trial = &mut self.trials[id.0 as usize];
+        let (epochs, decided) = (trial.last_epoch().0, trial.decided);
+        trial.restart();
+        (trial.decided, trial.failed) = (decided, trial.failed.max(Some(fence)));
+        self.repeated_epochs += u64::from(epochs);
+        self.legs.note_restart(id, epochs);
+        self.update_best(id);
     }
 
     /// Policies no longer compare others with this trial's epochs, starting at `from`.

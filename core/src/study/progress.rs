@@ -7,7 +7,6 @@ use super::{Phase, Study};
 use crate::ids::TrialId;
 use crate::policy::promotion::expected_shares;
 use crate::policy::{Halving, Population, survivors_min};
-use crate::program::Resume;
 use crate::record::{Conclusion, TrialEnd};
 use crate::spec::PolicyKind;
 use crate::trial::Trial;
@@ -25,15 +24,13 @@ pub(super) const AUTO_SHARE_MAX: f64 = 0.85;
 /// The brackets of this many trials stand for all.
 const BRACKETED_MAX: u32 = 256;
 
-/// The mean epochs between two starts of a process under a budget of trainings, until there are many.
-const LEG_EPOCHS: f64 = 2.5;
-const LEG_WEIGHT: f64 = 5.0;
+/// The usual mean epochs of a trial under a budget of trainings. The study's own mean counts for little, since
+/// promotions come in bursts.
+const TRIAL_EPOCHS: f64 = 4.5;
+const TRIAL_WEIGHT: f64 = 100.0;
 
-/// About this share of such a budget goes to its best trials at the end.
-const LAST_SHARE: f64 = 0.35;
-
-/// Before that, later legs are this many times as long as earlier ones.
-const LEG_GROWTH: f64 = 1.3;
+/// About this share of such a budget starts no trial, and goes to its best trials at the end.
+const LAST_SHARE: f64 = 0.42;
 
 /// The trials that were last seen at one epoch.
 #[derive(Default)]
@@ -97,7 +94,7 @@ impl Study {
         let trained = self.epochs_trained() as f64 + partial;
         let has_starts = self.has_legs() && spec.workload().keeps_slots();
         let startup = if has_starts { self.startup_epochs() } else { 0.0 };
-        let starts = self.legs.started(&self.trials) as f64;
+        let starts = self.trials.iter().filter(|it| it.last_epoch().0 > 0).count() as f64;
         let done = trained + startup * starts;
         let left = match spec.budget.trainings.filter(|_| spec.reinvests() && !self.legs.is_closed)
         {
@@ -105,22 +102,18 @@ impl Study {
                 let mean = self.epochs_trained() as f64 / self.trainings_spent();
                 let training = if mean > 0.0 { mean } else { length.into() };
                 let epochs = (f64::from(trainings) * training - trained).max(trained / 100.0);
-                epochs + startup * self.starts_left(f64::from(trainings) * training, length)
+                epochs + startup * (self.trials_expected(f64::from(trainings) * training) - starts)
             }
             None => self.epochs_left(trials, length, startup) - partial,
         };
         (done, done + left.max(0.0))
     }
 
-    /// The processes that a budget of this many epochs will still start.
-    fn starts_left(&self, budget: f64, length: u32) -> f64 {
-        let (planned, legs) = (self.legs.epochs as f64, self.legs.len() as f64);
-        let leg = (planned + LEG_WEIGHT * LEG_EPOCHS) / (legs + LEG_WEIGHT);
-        // The last part of the budget starts no trial, and its legs are long.
-        let last = (budget - planned).clamp(0.0, LAST_SHARE * budget);
-        let later = (budget - planned - last).max(0.0) / (LEG_GROWTH * leg)
-            + last / leg.max(f64::from(length) / 2.0);
-        later + legs - self.legs.started(&self.trials) as f64
+    /// The trials that a budget of this many epochs will have started.
+    fn trials_expected(&self, budget: f64) -> f64 {
+        let (planned, trials) = (self.legs.epochs as f64, self.trials.len() as f64);
+        let each = (planned + TRIAL_WEIGHT * TRIAL_EPOCHS) / (trials + TRIAL_WEIGHT);
+        trials + ((1.0 - LAST_SHARE) * budget - planned).max(0.0) / each
     }
 
     /// The expected further epochs of this many trials. `startup` is the cost of starting a process.
@@ -173,7 +166,7 @@ impl Study {
                 passing = passing.ceil().min(open);
             }
             if at.quota.is_some() {
-                left += passing * (startup + if repeats { f64::from(*epoch) } else { 0.0 });
+                left += passing * if repeats { startup + f64::from(*epoch) } else { 0.0 };
             }
             (previous, coming) = (*epoch, passing + at.continuing);
         }
@@ -215,13 +208,12 @@ impl Study {
         pruned.into_iter().map(quota).collect()
     }
 
-    /// Whether a paused trial trains its epochs again when it resumes.
+    /// Whether paused trials seem to start over, because they cannot stay suspended.
     pub(super) fn repeats_epochs(&self) -> bool {
         let spec = &self.creation.spec;
-        let cannot_resume = |model| Resume::of(model) == Resume::Never;
         spec.workload().keeps_slots()
             && spec.search.policy.pauses_trials()
-            && (self.repeated_epochs > 0 || spec.models.0.iter().any(cannot_resume))
+            && self.repeated_epochs > 0
     }
 }
 

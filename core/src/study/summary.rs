@@ -30,6 +30,11 @@ impl Study {
     /// The Pareto front, best first by the primary objective. Each trial counts with its best
     /// epoch.
     pub fn front(&self) -> Vec<&Trial> {
+        self.front_among(self.ranking())
+    }
+
+    /// The same among some trials, in their order.
+    pub(super) fn front_among<'a>(&self, trials: Vec<&'a Trial>) -> Vec<&'a Trial> {
         let is_provisional = |best: Best| best.is_provisional;
         let has_final = self.best().is_some_and(|(_, best)| !is_provisional(best));
         let costs = |trial: &&Trial| {
@@ -44,7 +49,7 @@ impl Study {
             )
         };
         let (trials, costs): (Vec<&Trial>, Vec<Vec<f64>>) =
-            self.ranking().into_iter().filter_map(|trial| Some((trial, costs(&trial)?))).unzip();
+            trials.into_iter().filter_map(|trial| Some((trial, costs(&trial)?))).unzip();
         let mut front = fronts(&costs, &vec![0.0; costs.len()], 1).into_iter().next();
         for indices in front.iter_mut() {
             indices.sort_unstable();

@@ -33,6 +33,12 @@ pub trait Executor: Send + Sync {
 
     /// Terminates the process that the last unit has left in a slot, if any.
     fn vacate(&self, _slot: u32) {}
+
+    /// Suspends that process instead, until its trial's next unit. It must not block.
+    fn suspend(&self, _slot: u32) {}
+
+    /// Terminates a trial's suspended process, if any. It must not block.
+    fn end_suspended(&self, _trial: TrialId) {}
 }
 
 /// A unit to run, and what the node provides for it.

@@ -40,6 +40,8 @@ pub(crate) enum Note {
     Warning(String),
     /// It has returned something that is no metric. This is its error, unless it has reported.
     UnusableResult(String),
+    /// One of our callbacks saves the whole training. Any warning of the process withdraws that.
+    ResumesExactly {},
 }
 
 impl Note {

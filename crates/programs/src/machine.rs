@@ -2,6 +2,8 @@
 //! many trials fit; this decides which GPUs each gets, and does not reassign one until its last
 //! user has exited.
 
+mod suspended;
+
 use crate::fork_server::ForkServer;
 use crate::gpu_health::{GpuHealth, Verdict};
 use crate::shared_files::WatchedDirectories;
@@ -14,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, LazyLock, Mutex, Weak};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+use suspended::Suspended;
 use wallaby_core::resources::{Capacity, Request, WHOLE_GPU};
 use wallaby_core::unit::Failure;
 use wallaby_util::gpus::Gpus;
@@ -55,6 +58,7 @@ pub struct Machine {
     /// The studies whose programs handle SIGTERM, but were seen not to save on it.
     pub(crate) without_last_save: Mutex<BTreeSet<u64>>,
     pub(crate) residents: Mutex<BTreeMap<u32, (Instant, TrialProcess)>>,
+    suspended: Suspended,
     pub(crate) workers: Mutex<Vec<(Instant, CodeKey, Worker)>>,
     pub(crate) fork_servers: Mutex<BTreeMap<ImportKey, Arc<ForkServer>>>,
     pub(crate) watched: WatchedDirectories,
@@ -81,6 +85,7 @@ pub(crate) struct Lease {
     request: Request,
     share: u32,
     is_saver: bool,
+    is_released: bool,
     since: Instant,
     pub(crate) gpus: Vec<usize>,
     pub(crate) variables: Vec<(&'static str, String)>,
@@ -90,10 +95,12 @@ impl Lease {
     pub(crate) fn is_share(&self) -> bool {
         !self.gpus.is_empty() && self.share < WHOLE_GPU
     }
-}
 
-impl Drop for Lease {
-    fn drop(&mut self) {
+    /// Returns the resources before it is dropped.
+    pub(crate) fn release(&mut self) {
+        if std::mem::replace(&mut self.is_released, true) {
+            return;
+        }
         let mut usage = locked(&self.usage);
         usage.savers -= u32::from(self.is_saver);
         for gpu in &self.gpus {
@@ -102,6 +109,12 @@ impl Drop for Lease {
         if let Some(at) = usage.requests.iter().position(|request| *request == self.request) {
             usage.requests.swap_remove(at);
         }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.release();
     }
 }
 
@@ -123,6 +136,7 @@ impl Machine {
             terminating: Arc::default(),
             health: Mutex::default(),
             residents: Mutex::default(),
+            suspended: Suspended::default(),
             without_last_save: Mutex::default(),
             workers: Mutex::default(),
             fork_servers: Mutex::default(),
@@ -179,14 +193,18 @@ impl Machine {
     /// Terminates the process that waits in a slot, and waits until it is gone.
     pub fn vacate(&self, slot: u32) {
         let resident = locked(&self.residents).remove(&slot);
-        drop(resident);
+        // On a node that is terminating, a process leaves its folder for the next.
+        if let Some((_, process)) = resident.filter(|_| !self.terminating.load(SeqCst)) {
+            process.end();
+        }
     }
 
     /// Terminates all processes, and waits out their grace period.
     pub fn shut_down(&self) {
         self.terminating.store(true, SeqCst);
         let deadline = Instant::now() + locked(&self.usage).grace + Duration::from_secs(2);
-        while !locked(&self.usage).requests.is_empty() && Instant::now() < deadline {
+        let is_busy = || self.suspended.end_all() || !locked(&self.usage).requests.is_empty();
+        while is_busy() && Instant::now() < deadline {
             for resident in std::mem::take(&mut *locked(&self.residents)) {
                 std::thread::spawn(move || drop(resident));
             }
@@ -269,11 +287,12 @@ impl Machine {
     /// While a GPU is left out, there are more units than GPUs. One that finds none soon goes back to
     /// the leader, so that it may run elsewhere, and its wait does not count as its time.
     pub(crate) fn await_gpu(&self, job: &Job<'_>) -> Result<(), Error> {
+        self.make_room(false);
         let began = Instant::now();
         self.give_way();
         while !self.avoided(job.hosting).is_empty()
             && locked(&self.workers).is_empty()
-            && self.try_lease(job.hosting).is_none()
+            && self.try_lease(job.hosting, None).is_none()
         {
             if began.elapsed() > GPU_WAIT {
                 return Err(Error::Stopped);
@@ -294,15 +313,26 @@ impl Machine {
         let is_idle = |_: &u32, resident: &mut (Instant, _)| resident.0.elapsed() > RESIDENT_IDLE;
         let idle = locked(&self.residents).extract_if(.., is_idle).next();
         drop(idle);
+        self.make_room(false);
         self.check_terminating(POLL)?;
         job.send_heartbeat(true)
     }
 
     /// Waits for the resources of one trial.
     pub(crate) fn lease(&self, job: &Job<'_>) -> Result<Lease, Error> {
+        self.make_room(true);
+        self.lease_on(job, None)
+    }
+
+    /// The same for a suspended process, which needs the GPUs that it had.
+    pub(crate) fn lease_again(&self, job: &Job<'_>, before: &Lease) -> Result<Lease, Error> {
+        self.lease_on(job, Some(&before.gpus))
+    }
+
+    fn lease_on(&self, job: &Job<'_>, only: Option<&[usize]>) -> Result<Lease, Error> {
         loop {
             self.check_terminating(Duration::ZERO)?;
-            if let Some(mut lease) = self.try_lease(job.hosting) {
+            if let Some(mut lease) = self.try_lease(job.hosting, only) {
                 lease.is_saver = job.resumes_latest();
                 locked(&self.usage).savers += u32::from(lease.is_saver);
                 self.note_use(job.hosting, &lease);
@@ -310,7 +340,7 @@ impl Machine {
             }
             if locked(&self.workers).pop().is_none() {
                 // Another unit has been faster.
-                if !self.avoided(job.hosting).is_empty() {
+                if only.is_none() && !self.avoided(job.hosting).is_empty() {
                     self.await_gpu(job)?;
                     continue;
                 }
@@ -319,8 +349,11 @@ impl Machine {
         }
     }
 
-    fn try_lease(&self, hosting: &Hosting) -> Option<Lease> {
-        let avoided = self.avoided(hosting);
+    fn try_lease(&self, hosting: &Hosting, only: Option<&[usize]>) -> Option<Lease> {
+        let avoided = match only {
+            Some(own) => (0..self.gpus.ids.len()).filter(|gpu| !own.contains(gpu)).collect(),
+            None => self.avoided(hosting),
+        };
         let mut usage = locked(&self.usage);
         let mut request = hosting.request();
         // Only `predict` and `verify` run on a machine that is too small. They use what is
@@ -353,6 +386,7 @@ impl Machine {
             request,
             share,
             is_saver: false,
+            is_released: false,
             since: Instant::now(),
             gpus,
             variables,
@@ -380,6 +414,7 @@ fn reap_idle(machine: &Weak<Machine>) {
         for parked in locked(&machine.residents).extract_if(.., is_overdue) {
             std::thread::spawn(move || drop(parked));
         }
+        machine.make_room(false);
         machine.watched.forget_idle(WORKER_IDLE_MIN);
     }
 }
@@ -401,7 +436,7 @@ mod tests {
         let lease = |milligpus| {
             let resources = Request { milligpus, ..Request::default() };
             let spec = Some(ProgramSpec { resources, ..ProgramSpec::default() });
-            machine.try_lease(&Hosting { spec, ..Hosting::default() })
+            machine.try_lease(&Hosting { spec, ..Hosting::default() }, None)
         };
         let held = [None, Some(500), Some(500), Some(0)].map(|milligpus| lease(milligpus).unwrap());
         assert_eq!(held.each_ref().map(|lease| lease.variables[0].1.as_str()), ["4", "7", "7", ""]);

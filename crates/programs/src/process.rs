@@ -7,6 +7,7 @@ mod log;
 mod output;
 pub(crate) mod procfs;
 mod spin;
+mod suspension;
 mod tree;
 mod watchdog;
 
@@ -136,8 +137,7 @@ impl Process {
         mut output: ProcessOutput,
         job: &Job<'_>,
     ) -> Self {
-        // The OOM killer should pick a trial, not the node.
-        let _ = std::fs::write(format!("/proc/{id}/oom_score_adj"), "1000");
+        suspension::set_oom_score(id, false);
         if let Some(watchdog) = &mut watchdog {
             watchdog.watch(id);
         }
@@ -323,8 +323,12 @@ impl Process {
             let variables = std::fs::read(format!("/proc/{id}/environ")).unwrap_or_default();
             variables.split(|byte| *byte == 0).any(|it| it == b"LOCAL_RANK=1")
         };
-        port.is_some_and(|port| !environment::is_free(port))
-            || self.tree.members().iter().any(|member| is_rank(member.id))
+        let members: Vec<u32> = self.tree.members().iter().map(|member| member.id).collect();
+        // Where processes cannot be listed, any listener counts.
+        let is_own =
+            |port| members.is_empty() || procfs::listening_ports(&members).any(|it| it == port);
+        port.is_some_and(|port| !environment::is_free(port) && is_own(port))
+            || members.iter().copied().any(is_rank)
     }
 
     /// The files in its folder that are open for writing, and with `mapped` also those that are mapped.

@@ -1,6 +1,7 @@
 //! A command or function: one process per trial. This module observes the process and acts on it;
 //! its [`Contract`] decides. A unit ends with the next epoch, or with a snapshot of the folder. Between
-//! units the process keeps its slot, usually blocked in `wallaby.report` or stopped by SIGSTOP.
+//! units the process keeps its slot, usually blocked in `wallaby.report` or stopped by SIGSTOP. A policy
+//! that pauses the trial [suspends](suspension) it.
 
 pub(crate) mod annotations;
 mod capture;
@@ -9,9 +10,11 @@ mod events;
 mod preemption;
 mod start;
 mod storage;
+mod suspension;
 
 pub(crate) use start::start_command;
 pub(crate) use storage::{Storage, Ticking};
+pub(crate) use suspension::Footprint;
 
 use crate::channel::Sender;
 use crate::checkpoint::Checkpoint;
@@ -49,6 +52,9 @@ pub(crate) fn run_epoch_after(
     let hosting = job.hosting;
     let machine = hosting.machine();
     let unit = job.unit(before, epochs);
+    if let Some(woken) = suspension::wake(job)? {
+        locked(&machine.residents).insert(hosting.slot, (Instant::now(), woken));
+    }
     if let Some(output) = known_result(job, &unit) {
         return storage.keep_previous().map(|()| output);
     }
@@ -95,6 +101,11 @@ pub(crate) fn run_epoch_after(
     };
     storage::describe(job, &checkpoint, &mut output);
     (output.annotations, output.warnings) = (annotations, trial.take_warnings(hosting));
+    let terms = trial.contract.terms();
+    if let Some(objective) = terms.metrics.first().and_then(|it| checkpoint.header.metrics.get(it))
+    {
+        trial.cost = terms.direction.cost(*objective);
+    }
     let Header { has_ended, reports, awaits_exit, .. } = checkpoint.header;
     if output.holds_slot && !has_ended && (reports < epochs || awaits_exit) {
         locked(&machine.residents).insert(hosting.slot, (Instant::now(), trial));
@@ -157,6 +168,10 @@ pub(crate) struct TrialProcess {
     started: Instant,
     /// The epochs of the checkpoint that it has stored last, or has started from.
     stored_epochs: u32,
+    /// Its last objective; lower is better.
+    cost: f64,
+    /// Whether a new process would continue exactly, if the program has said.
+    is_exact: Option<bool>,
     /// It has stored a large file.
     has_stored_large: bool,
 
@@ -225,6 +240,7 @@ impl TrialProcess {
         }
         let followed = self.follow(job, storage);
         let followed = self.note_shared_files(followed);
+        let followed = followed.map_err(|error| self.excuse_lack_of_memory(job, error));
         let is_announced = |it: &Exit| !it.early || it.returned.is_some() || it.pruned.is_some();
         let is_expected = match followed.as_ref().map(|result| &result.output.exit) {
             Ok(None) if self.detector.is_some() => return followed,

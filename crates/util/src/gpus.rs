@@ -60,6 +60,14 @@ impl Gpus {
         models.into_iter().collect()
     }
 
+    /// The share of its memory that is free on the GPU at `position`, for a further process. `None` if the
+    /// driver's tool does not say.
+    pub fn free_share(&self, position: usize) -> Option<f64> {
+        const QUERY: &str = "--query-gpu=memory.free,memory.total,compute_mode";
+        let id = self.ids.get(position).filter(|_| !self.are_amd())?;
+        free_share(&listing(&["nvidia-smi", QUERY, "--format=csv,noheader,nounits", "-i", id])?)
+    }
+
     /// Only the GPU at `position`, modulo their number.
     pub fn only(self, position: usize) -> Self {
         let ids = self.ids.iter().cycle().nth(position).cloned().into_iter().collect();
@@ -157,6 +165,13 @@ fn nvidia_ids(listing: &str) -> Vec<String> {
     ids
 }
 
+/// In an exclusive compute mode, a GPU has no room for a second process.
+fn free_share(row: &str) -> Option<f64> {
+    let [free, total, mode] = row.trim().split(", ").collect::<Vec<_>>()[..] else { return None };
+    let share = free.parse::<f64>().ok()? / total.parse::<f64>().ok()?;
+    Some(if mode == "Default" { share } else { 0.0 })
+}
+
 /// The index of the GPU whose UUID starts with `uuid`.
 fn uuid_index(listing: &str, uuid: &str) -> Option<usize> {
     let line = listing.lines().find(|line| line.contains(&format!("(UUID: {uuid}")))?;
@@ -186,6 +201,14 @@ mod tests {
 
     fn inherited(variable: &str, list: &str) -> Gpus {
         Gpus::find(|name| (name == variable).then(|| list.to_owned()), |_| panic!("no discovery"))
+    }
+
+    #[test]
+    fn only_a_shareable_gpu_has_free_memory() {
+        assert_eq!(free_share("6000, 24000, Default\n"), Some(0.25));
+        assert_eq!(free_share("24000, 24000, Exclusive_Process\n"), Some(0.0));
+        assert_eq!(free_share("[N/A], [N/A], Default\n"), None);
+        assert_eq!(free_share("No devices were found\n"), None);
     }
 
     #[test]

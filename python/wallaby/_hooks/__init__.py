@@ -7,7 +7,7 @@ and as little else as it can.
 import os
 import sys
 
-from . import gpus, loaders, ranks, writes
+from . import gpus, loaders, ranks, unwinding, writes
 from .imports import warn
 
 #: The folder to put on `PYTHONPATH`.
@@ -26,6 +26,7 @@ def install() -> None:
         writes.install()
         loaders.install()
         gpus.install()
+        unwinding.install()
     elif "WALLABY_MIRROR" in os.environ:
         warn(
             "with WALLABY_NO_HOOKS, writes to the links in a private working directory change the project's files"

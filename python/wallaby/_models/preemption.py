@@ -6,6 +6,8 @@ import sys
 import threading
 from typing import Any
 
+from .. import programs
+
 _received = False
 
 
@@ -36,6 +38,12 @@ def is_requested(device: Any) -> bool:
 def resumes() -> bool:
     """Whether the study restores the folder of a restarted trial."""
     return os.environ.get("WALLABY_RESUMES", "false") != "false"
+
+
+def announce_exact_resume() -> None:
+    """Lets the search continue this trial from its save. A warning of the process withdraws that."""
+    if resumes():
+        programs.exchange("note", {"resumes_exactly": {}})
 
 
 def on_any_rank(condition: bool, device: Any) -> bool:

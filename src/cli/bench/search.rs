@@ -109,7 +109,7 @@ pub(super) struct SearchArgs {
     /// On learning curves: how many of the latest trials the sampler ignores [default: 8]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(0..=100_000))]
     lag: Option<u32>,
-    /// On learning curves: trials are programs that cannot resume, and repeat their epochs after a pause
+    /// On learning curves: trials are programs that cannot resume from a checkpoint
     #[arg(long)]
     restarts: bool,
     /// On learning curves: ratio of the slowest trials' duration to the fastest, if the table has no durations

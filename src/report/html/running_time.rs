@@ -76,7 +76,7 @@ mod tests {
     }
 
     fn term(term: u64) -> Record {
-        Record::TermBegan { term: Term(term), numerics: Digest::of(b"numerics") }
+        Record::TermBegan { term: Term(term), numerics: Digest::of(b"numerics"), rules: None }
     }
 
     fn ended() -> Record {

@@ -127,6 +127,9 @@ fn event(study: &Study, record: &Record) -> Option<Json> {
         Record::StudyRevised(creation) => {
             json!({"event": "study_revised", "revision": creation.revision_number()})
         }
+        Record::TrialRestarted { trial, reason, .. } => {
+            json!({"event": "trial_restarted", "trial": trial.0, "reason": reason})
+        }
         Record::TrialRevised { trial, .. } => json!({"event": "trial_revised", "trial": trial.0}),
         Record::StudyResumed => json!({"event": "study_resumed"}),
         Record::StudyEnded { cause } => {

@@ -58,6 +58,7 @@ pub(crate) fn notice(study: &Study, entry: &JournalEntry) -> Option<String> {
             };
             Some(format!("{trial} continues {from}"))
         }
+        Record::TrialRestarted { trial, .. } => Some(format!("{trial} starts over")),
         Record::TrialEnded { trial, end: TrialEnd::Stopped } => {
             let epoch = study.trial(*trial).map_or(Epoch(0), |trial| trial.epoch);
             Some(format!("{trial} {} after {epoch}", stopped_name(&study.creation.spec)))

@@ -3,8 +3,7 @@
 use crate::run::launch::InspectedStudy;
 use crate::study_file::StudyFile;
 use wallaby_core::spec::{EPOCHS, PolicyKind, Spec};
-use wallaby_core::value::Value;
-use wallaby_programs::{RESUMES, own_name};
+use wallaby_programs::own_name;
 
 /// The smallest study for which pruning is worth a hint.
 const HINT_TRIALS_MIN: u64 = 20;
@@ -12,7 +11,7 @@ const HINT_EPOCHS_MIN: u32 = 9;
 
 pub(super) fn warnings(inspection: &InspectedStudy) -> impl Iterator<Item = String> {
     let InspectedStudy { spec, file, .. } = inspection;
-    [ineffective_policy(spec), restarts(spec), own_warmup(spec, file)].into_iter().flatten()
+    [ineffective_policy(spec), own_warmup(spec, file)].into_iter().flatten()
 }
 
 /// Suggests pruning for a study that sets no policy and is long enough to gain from one.
@@ -38,23 +37,6 @@ fn ineffective_policy(spec: &Spec) -> Option<String> {
         "search.policy stops nothing: a trial has one epoch; budget.epochs sets how many reports each of \
          them makes"
             .to_owned()
-    })
-}
-
-/// A policy that parks trials, with a program that cannot resume.
-fn restarts(spec: &Spec) -> Option<String> {
-    let resumes = spec.models.0.first()?.get(RESUMES)? != &Value::Bool(false)
-        || spec.workload().hops_with_folder();
-    let remedy = match spec.search.policy {
-        PolicyKind::Auto { .. } => "To avoid that,",
-        _ => "Use policy = \"asha\" or \"median\", which keep a trial running, or",
-    };
-    (spec.search.policy.pauses_trials() && !resumes && spec.budget.epochs > 1).then(|| {
-        format!(
-            "search.policy pauses trials to compare them, and this program cannot resume: promoted trials \
-             restart and repeat their epochs. {remedy} checkpoint to $WALLABY_FOLDER and set \
-             model.resumes = true"
-        )
     })
 }
 

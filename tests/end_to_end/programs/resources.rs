@@ -59,7 +59,7 @@ fn discovered_gpus_are_divided_as_requested() {
 }
 
 #[test]
-fn no_trial_shares_a_gpu_and_only_parking_repeats_epochs() {
+fn no_trial_shares_a_gpu_and_only_a_pause_with_a_lock_repeats_epochs() {
     for policy in ["none", "asha", "median", "halving"] {
         let sandbox = project(COMMAND, &NINE, EXCLUSIVE);
         let run = sandbox.wallaby(&[
@@ -75,7 +75,7 @@ fn no_trial_shares_a_gpu_and_only_parking_repeats_epochs() {
             .finish()
             .expect(0)
             .err
-            .contains("the program started over");
+            .contains("so it started over");
         let study = shown(&sandbox, "run");
         let trained = sandbox.read("trained");
         let repeated =

@@ -19,8 +19,8 @@ pub(super) fn set_edition(sandbox: &Sandbox, study: &str, has_line: bool) {
 }
 
 /// Repeats the command with and without the line. Asserts that it leaves the finished run as it is,
-/// and gives the killed one the results of `expected/STUDY-ENDING`. Returns both sandboxes.
-fn repeat(study: &str, ending: &str) -> [Sandbox; 2] {
+/// and gives the killed one the results of `expected/STUDY-ENDING`, if that is named. Returns both sandboxes.
+fn repeat<'a>(study: &str, ending: impl Into<Option<&'a str>> + Copy) -> [Sandbox; 2] {
     [false, true].map(|has_line| {
         let sandbox = unpack_fixture("release-0.6");
         let [finished, killed] = [1, 2].map(|number| format!("{study}-{number}"));
@@ -33,7 +33,9 @@ fn repeat(study: &str, ending: &str) -> [Sandbox; 2] {
         assert_matches_fixture(&sandbox, &finished, &format!("runs/{finished}"));
         let resumed = succeed(&sandbox, &format!("run {study}.json"));
         assert_eq!(sandbox.list("runs"), before, "{resumed:#?}");
-        if !resumed.err.contains("numerics class changes") {
+        if let Some(ending) = ending.into()
+            && !resumed.err.contains("numerics class changes")
+        {
             assert_matches_fixture(
                 &sandbox,
                 &format!("{study}-{ending}"),
@@ -67,8 +69,15 @@ fn a_script_stored_with_the_line_resumes_and_ranks_by_its_best_epoch() {
 
 #[test]
 fn a_script_without_a_budget_keeps_its_search() {
-    for study in ["curve", "curve-2027"] {
-        for sandbox in repeat(study, "resumed") {
+    // Under `auto` the further trials differ from those of 0.6, where each pause cost a restart.
+    for (study, ending) in [("curve", Some("resumed")), ("curve-2027", None)] {
+        for sandbox in repeat(study, ending) {
+            let search = |run| {
+                json(&sandbox.read(&format!("runs/{study}-{run}/study.json")))["search"].clone()
+            };
+            assert_eq!(search(2), search(1));
+            let (_, best) = best_epoch_and_value(&sandbox, &format!("{study}-2"));
+            assert!(ending.is_some() || best.unwrap() < 0.21, "{best:?}");
             assert_replays_whole(&sandbox, &format!("runs/{study}-1"));
             assert_eq!(upgrades(&sandbox, &format!("runs/{study}-2")), 0);
         }

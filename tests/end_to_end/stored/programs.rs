@@ -185,6 +185,8 @@ fn a_pruned_trial_continues_with_the_reports_that_its_checkpoint_carries() {
 fn runs_of_format_12_are_read_and_an_upgraded_one_is_not_upgraded_again() {
     let sandbox = unpack_and_read("format-12", "open");
     assert_resumes_at(&sandbox, "open", 6);
+    assert!(super::runs::record_formats(&sandbox, "runs/restarted-1").contains(&12));
+    assert_matches_fixture(&sandbox, "restarted-1", "runs/restarted-1");
     assert_matches_fixture(&sandbox, "upgraded-1", "runs/upgraded-1");
     succeed(&sandbox, "extend runs/upgraded-1 --trials +1");
     assert_eq!(super::upgrades(&sandbox, "runs/upgraded-1"), 1);

@@ -317,7 +317,7 @@ fn unreadable_command_file_is_reported_and_kept() {
     }
 }
 
-fn record_formats(sandbox: &Sandbox, run: &str) -> BTreeSet<u16> {
+pub(super) fn record_formats(sandbox: &Sandbox, run: &str) -> BTreeSet<u16> {
     let (records, _) = read_journal(&sandbox.path(run).join("journal.redb")).unwrap();
     records.iter().map(|(_, bytes)| bytes[0].into()).collect()
 }

@@ -76,6 +76,10 @@ impl Coordinator {
         if event.may_reopen_study() {
             self.reopen(id);
         }
+        if let (Event::ProcessSuspended(attempt, _), None) = (&event, self.studies.engine(id)) {
+            let attempt = *attempt;
+            return self.commands.push_back(ClusterCommand::EndSuspended { study: id, attempt });
+        }
         let resident = match &event {
             Event::UnitFinished(attempt, output) if output.holds_slot() => Some(*attempt),
             Event::UnitRunning(attempt) if self.is_obsolete(id, attempt) => Some(*attempt),
@@ -173,6 +177,12 @@ impl Coordinator {
                 }
                 Command::ShortenUnit(attempt) => {
                     self.commands.push_back(ClusterCommand::Shorten { study: id, attempt });
+                }
+                Command::Suspend(attempt) => {
+                    self.commands.push_back(ClusterCommand::Suspend { study: id, attempt });
+                }
+                Command::EndSuspended(attempt) => {
+                    self.commands.push_back(ClusterCommand::EndSuspended { study: id, attempt });
                 }
                 Command::ReleaseState(state) => self.release(state),
                 Command::Rest => {}

@@ -165,4 +165,8 @@ pub enum ClusterCommand {
     },
     /// Let a unit save and end after its current partition.
     Shorten { study: StudyId, attempt: UnitAttempt },
+    /// Suspend the process that a unit has left in its slot.
+    Suspend { study: StudyId, attempt: UnitAttempt },
+    /// End the process that was suspended after a unit.
+    EndSuspended { study: StudyId, attempt: UnitAttempt },
 }

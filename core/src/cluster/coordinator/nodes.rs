@@ -235,6 +235,9 @@ impl Coordinator {
         let suspected = host.suspected;
         let class = host.numerics;
         let is_archive = self.archive == Some(node);
+        let gpus = host.capacity.zip(study.request());
+        let slots_differ =
+            gpus.is_some_and(|(it, request)| it.gpus > 1 && it.milligpus(&request) > 0);
         // Its copies count whatever its numerics class is.
         let offer = Offer { slots: 0, partitions: Default::default(), validation: false };
         let archive_event = is_archive.then_some(Event::NodeJoined {
@@ -245,6 +248,7 @@ impl Coordinator {
         if let Some(event) = study.join_event(node, host).or(archive_event) {
             if let Some(engine) = self.studies.engine_mut(id) {
                 engine.set_class(node, class);
+                engine.set_slots_differ(node, slots_differ);
                 if is_archive {
                     engine.archive_on(node);
                 }

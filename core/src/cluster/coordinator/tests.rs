@@ -197,7 +197,9 @@ impl TestCluster {
                 ClusterCommand::Download { node, blob, .. } => self.downloads.push((node, blob)),
                 ClusterCommand::Ask { .. }
                 | ClusterCommand::Stop { .. }
-                | ClusterCommand::Shorten { .. } => {}
+                | ClusterCommand::Shorten { .. }
+                | ClusterCommand::Suspend { .. }
+                | ClusterCommand::EndSuspended { .. } => {}
                 ClusterCommand::Release { node, blob, .. } => {
                     self.nodes.get_mut(&node).unwrap().blobs.remove(&blob);
                 }

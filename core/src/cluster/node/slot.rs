@@ -125,19 +125,18 @@ impl Slot {
         true
     }
 
-    /// If this attempt is the last result, it stops holding the slot. Returns whether it held it.
-    pub(super) fn release(&mut self, study: StudyId, attempt: &UnitAttempt) -> bool {
+    /// If this attempt is the last result, it stops holding the slot. If it held it, returns its checkpoint.
+    pub(super) fn release(&mut self, study: StudyId, attempt: &UnitAttempt) -> Option<Digest> {
         match self
             .last_result
             .as_mut()
             .filter(|result| result.study == study)
             .map(|result| &mut result.event)
         {
-            Some(Event::UnitFinished(last, output)) if last == attempt => output
-                .program
-                .as_mut()
-                .is_some_and(|program| std::mem::take(&mut program.holds_slot)),
-            _ => false,
+            Some(Event::UnitFinished(last, output)) if last == attempt => {
+                std::mem::take(&mut output.program.as_mut()?.holds_slot).then_some(output.state)
+            }
+            _ => None,
         }
     }
 

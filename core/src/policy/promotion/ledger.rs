@@ -1,7 +1,7 @@
 //! What `auto` has spent, in epochs, and what it may still spend.
 //!
 //! The budget is what the study would train without pruning. Every leg is charged when it is decided,
-//! with the epochs that its restart is expected to repeat, and corrected when its results count. Enough
+//! with the epochs that it is expected to repeat if its process cannot stay suspended, and corrected when its results count. Enough
 //! is held back to finish the winner within a tenth over the budget.
 
 use crate::record::Leg;
@@ -22,7 +22,7 @@ pub(super) struct Ledger {
     budget: f64,
     /// What may be spent on legs other than the winner's last.
     limit: f64,
-    /// The share of its epochs that a resumed trial trains again.
+    /// The share of the paused training that is lost, because its process could not stay suspended.
     repeated_share: f64,
     /// The time that a process takes to start, in epochs. A deterministic study cannot know it.
     startup: f64,
@@ -39,7 +39,7 @@ impl Ledger {
             trials.filter_map(|(trial, seen)| Some((study.legs.of(trial.id)?, *seen)))
         };
         let has_processes = spec.workload().keeps_slots();
-        let repeated_share = if has_processes { repeated_share(trials()) } else { 0.0 };
+        let repeated_share = repeated_share(trials());
         let startup =
             if has_processes && study.width().is_none() { study.startup_epochs() } else { 0.0 };
         let spent: f64 = trials().map(|(legs, seen)| spent(legs, seen, startup)).sum();
@@ -84,9 +84,12 @@ impl Ledger {
         }
     }
 
-    /// The epochs that it costs to start a process for a trial that has trained this many.
+    /// The epochs that it is expected to cost to start a leg of a trial that has trained this many.
     pub(super) fn start_cost(&self, epochs: u32) -> f64 {
-        self.repeated_share * f64::from(epochs) + self.startup
+        match epochs {
+            0 => self.startup,
+            _ => self.repeated_share * (f64::from(epochs) + self.startup),
+        }
     }
 
     pub(super) fn affords(&self, leg: &Leg) -> bool {
@@ -106,14 +109,9 @@ fn seen_legs(legs: &TrialLegs, seen: Seen) -> &[Leg] {
 
 fn spent(legs: &TrialLegs, seen: Seen, startup: f64) -> f64 {
     let done = seen_legs(legs, seen);
-    let restart = |leg: &Leg| match legs.restarts.get(&(leg.from + 1)) {
-        _ if leg.from == 0 => startup,
-        Some(repeated) => f64::from(*repeated) + startup,
-        // A process that fails reports no restart.
-        None if seen.state == State::Failed && seen.epoch == leg.from => {
-            f64::from(leg.from) + startup
-        }
-        None => 0.0,
+    let restart = |leg: &Leg| {
+        let again = legs.restarts.get(&leg.from).map(|epochs| f64::from(*epochs) + startup);
+        again.unwrap_or(0.0) + if leg.from == 0 { startup } else { 0.0 }
     };
     let trained = match legs.legs.get(done.len()) {
         Some(running) => (running.from + running.epochs).max(seen.epoch),
@@ -122,17 +120,14 @@ fn spent(legs: &TrialLegs, seen: Seen, startup: f64) -> f64 {
     f64::from(trained) + done.iter().map(restart).sum::<f64>()
 }
 
-/// The share of their epochs that resumed trials have repeated, and all of them until one was seen. A
-/// program that saves after its report has nothing to resume from after one epoch, so those do not count.
+/// The share of their epochs that promoted trials have repeated.
 fn repeated_share<'a>(trials: impl Iterator<Item = (&'a TrialLegs, Seen)>) -> f64 {
     let (mut repeated, mut resumed) = (0.0, 0.0);
     for (legs, seen) in trials {
-        for leg in seen_legs(legs, seen).iter().filter(|leg| leg.from > 1) {
-            if let Some(epochs) = legs.restarts.get(&(leg.from + 1)) {
-                repeated += f64::from(*epochs);
-                resumed += f64::from(leg.from);
-            }
+        for leg in seen_legs(legs, seen).iter().filter(|leg| leg.from > 0) {
+            repeated += legs.restarts.get(&leg.from).map_or(0.0, |epochs| f64::from(*epochs));
+            resumed += f64::from(leg.from);
         }
     }
-    if resumed > 0.0 { f64::min(repeated / resumed, 1.0) } else { 1.0 }
+    if resumed > 0.0 { f64::min(repeated / resumed, 1.0) } else { 0.0 }
 }

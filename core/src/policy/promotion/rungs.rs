@@ -1,6 +1,7 @@
 //! The epochs at which `auto` compares trials, and how many pass each.
 
 use super::Planner;
+use super::blind::is_blind;
 use crate::ids::{Epoch, TrialId};
 use crate::policy::quotas::{END, Ranking, is_reversed, leader_quota, ranking, survivors_min};
 use crate::policy::{Auto, Boundary};
@@ -117,7 +118,8 @@ impl Rungs {
         let (first, third) = (planner.first_rung(), 4 * planner.first_rung());
         let spacing =
             if 2.0 * planner.ledger.start_cost(third) > third.into() { SPARSE } else { DENSE };
-        let epochs = ladder(first, spacing.ratio, view.length.epochs);
+        let mut epochs = ladder(first, spacing.ratio, view.length.epochs);
+        epochs.retain(|epoch| !is_blind(study, view, *epoch));
         // Trials may wait at rungs that a better estimate of the length has removed.
         let waiting = view.trials.iter().filter(|it| it.state == State::Paused).map(|it| it.epoch);
         let mut levels: Vec<u32> = epochs.iter().copied().chain(waiting).collect();
@@ -162,7 +164,10 @@ impl Rungs {
                         OVERBOOKING * quota as f64,
                         LEADER_OVERBOOKING * for_leaders as f64,
                     );
-            let places = quota as f64 * if is_full { OPEN_SHARE } else { 1.0 };
+            let places = match is_blind(study, view, epoch) {
+                true => f64::INFINITY,
+                false => quota as f64 * if is_full { OPEN_SHARE } else { 1.0 },
+            };
             let next = levels.get(level + 1).copied().unwrap_or(u32::MAX);
             let worst_first = !planner.offer.has_trials_left && is_reversed(&rankings[level..]);
             for (rank, (trial, _)) in ranking.iter().enumerate() {

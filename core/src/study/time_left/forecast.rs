@@ -61,10 +61,8 @@ pub(super) struct Forecast<'a> {
     quantiles: Vec<f64>,
     epoch_millis: Vec<f64>,
     startup_millis: f64,
-    /// A paused trial's process starts again.
+    /// A paused trial starts over in a new process.
     restarts: bool,
-    /// It then repeats its epochs.
-    repeats: bool,
 }
 
 impl<'a> Forecast<'a> {
@@ -86,8 +84,7 @@ impl<'a> Forecast<'a> {
             quantiles: Vec::new(),
             epoch_millis: Vec::new(),
             startup_millis: 0.0,
-            restarts: spec.workload().keeps_slots() && spec.search.policy.pauses_trials(),
-            repeats: study.repeats_epochs(),
+            restarts: study.repeats_epochs(),
         };
         let halving = Halving::of(spec.search.policy);
         let cohort_of = |id: u32| halving.as_ref().map(|it| it.cohort_of(TrialId(id)));
@@ -160,7 +157,7 @@ impl<'a> Forecast<'a> {
         let pauses = rungs.iter().map(|(rung, _)| *rung);
         let pauses = pauses.filter(|rung| self.restarts && (from..to).contains(rung));
         let (starts, repeated) = pauses.fold((0, 0), |(count, sum), rung| (count + 1, sum + rung));
-        let epochs = to.saturating_sub(from) + if self.repeats { repeated } else { 0 };
+        let epochs = to.saturating_sub(from) + repeated;
         ((starts + u32::from(from == 0 && to > 0)).into(), epochs.into())
     }
 

@@ -152,18 +152,21 @@ impl Contract {
             let intervals = position.epoch.filter(|it| *it == 2.0 || *it == 3.0)?;
             return Some(Gap { intervals, breaks_schedule: false });
         };
-        let gap = |counter: fn(Position) -> Option<f64>| {
+        let gap = |counter: fn(Position) -> Option<f64>, least: f64| {
             let last = counter(last.position)?;
             let pairs = trail.windows(2).filter(|it| it[0].epoch + 1 == it[1].epoch);
             let mut lengths =
                 pairs.filter_map(|it| Some(counter(it[1].position)? - counter(it[0].position)?));
-            let longest = lengths.clone().reduce(f64::max).unwrap_or(last.max(1.0));
+            // A single report at step 0 says nothing about the interval. Epochs that start at 0 count in ones.
+            let longest = lengths.clone().reduce(f64::max).unwrap_or(last.max(least));
             Some(Gap {
                 intervals: if longest > 0.0 { (counter(position)? - last) / longest } else { 0.0 },
                 breaks_schedule: lengths.all(|it| it * GAP_INTERVALS >= longest),
             })
         };
-        gap(|it| it.step).or(gap(|it| it.epoch)).filter(|it| it.intervals >= GAP_INTERVALS)
+        gap(|it| it.step, 0.0)
+            .or(gap(|it| it.epoch, 1.0))
+            .filter(|it| it.intervals >= GAP_INTERVALS)
     }
 
     /// Whether the process that made this report would have taken it for a repeat, whatever its value.

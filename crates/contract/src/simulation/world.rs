@@ -148,6 +148,7 @@ impl World {
         self.has_fallen_back |= discard != Discard::Unstored;
         match discard {
             Discard::Unstored => {}
+            Discard::All => self.journal.clear(),
             Discard::Newest => drop(self.journal.pop()),
             Discard::Epoch => {
                 self.redone = Some(self.unit().before.reports);

@@ -126,7 +126,9 @@ impl Entry {
         use record::Record as New;
         let record = match self.1 {
             Record::StudyCreated(creation) => New::StudyCreated(Box::new(creation.convert()?)),
-            Record::TermBegan(term, _) => New::TermBegan { term, numerics: FORMAT_1_CLASS },
+            Record::TermBegan(term, _) => {
+                New::TermBegan { term, numerics: FORMAT_1_CLASS, rules: None }
+            }
             Record::TrialProposed(trial, config) => {
                 New::TrialProposed { trial, config, from: None, origin: None, leg: None }
             }

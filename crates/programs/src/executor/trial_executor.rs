@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::Mutex;
 use wallaby_contract::Header;
 use wallaby_core::curve::Point;
-use wallaby_core::ids::Digest;
+use wallaby_core::ids::{Digest, TrialId};
 use wallaby_core::program::ProgramOutput;
 use wallaby_core::unit::{Failure, Metrics, UnitOutput, UnitStep};
 use wallaby_core::workload::ProgramKind;
@@ -185,6 +185,14 @@ impl Executor for TrialExecutor {
 
     fn vacate(&self, slot: u32) {
         self.hosting.machine().vacate(slot);
+    }
+
+    fn suspend(&self, slot: u32) {
+        self.hosting.machine().suspend(slot);
+    }
+
+    fn end_suspended(&self, trial: TrialId) {
+        self.hosting.machine().end_suspended((self.hosting.study(), trial.0));
     }
 }
 

@@ -73,7 +73,8 @@ fn listed() -> impl Iterator<Item = (u32, u64)> {
 
 pub(super) struct Stat {
     pub(super) id: u32,
-    parent: u32,
+    pub(super) parent: u32,
+    pub(super) is_stopped: bool,
     group: u32,
     start_time: u64,
     pub(super) cpu_ticks: u64,
@@ -94,6 +95,7 @@ fn stat(id: u32) -> Option<Stat> {
     is_alive.then_some(Stat {
         id,
         parent,
+        is_stopped: fields[0] == "T",
         group,
         start_time: number(19)?,
         cpu_ticks: number(11)? + number(12)?,

@@ -140,7 +140,7 @@ impl TrialProcess {
         };
         self.terminating = None;
         // A stored save is given up only on suspicion, and may be all that a failed trial had left.
-        let is_lasting = discard != Discard::Unstored;
+        let is_lasting = !matches!(discard, Discard::Unstored | Discard::All);
         let folder = workspace.durable.as_mut().filter(|_| has_files);
         let place = folder.and_then(|it| it.set_aside(is_lasting));
         Error::Storage(Failure::SaveDiscarded(

@@ -143,7 +143,12 @@ impl TrialProcess {
                 }
                 Ok(String::new())
             }
+            ProgramMessage::Note(Note::ResumesExactly {}) => {
+                self.is_exact.get_or_insert(true);
+                Ok(String::new())
+            }
             ProgramMessage::Note(Note::Warning(warning)) => {
+                self.is_exact = Some(false);
                 self.reports.warn(warning.chars().take(Note::CHARS_MAX).collect());
                 Ok(String::new())
             }

@@ -219,6 +219,8 @@ impl TrialProcess {
             owner: (hosting.study(), hosting.trial),
             started,
             stored_epochs: unit.before.reports,
+            cost: f64::INFINITY,
+            is_exact: None,
             has_stored_large: false,
             contract: Contract::new(terms, unit, &start, listing.clone()),
             watched: watched.flatten(),

@@ -67,7 +67,7 @@ fn proposed(trial: u32) -> Record {
 fn after(records: Vec<Record>) -> (Study, ViewState) {
     let mut study = Study::new(creation());
     let mut state = ViewState::new(&study, 2);
-    let term_began = Record::TermBegan { term: Term(1), numerics: Digest([0; 32]) };
+    let term_began = Record::TermBegan { term: Term(1), numerics: Digest([0; 32]), rules: None };
     for (record, second) in [term_began].into_iter().chain(records).zip(0..) {
         let entry = JournalEntry { at: Timestamp(1000 * second), record };
         study.apply(&entry).unwrap();

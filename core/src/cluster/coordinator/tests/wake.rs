@@ -151,7 +151,9 @@ impl CoordinatorPair {
             ClusterCommand::Start { .. } if roll < 0.03 => {}
             ClusterCommand::Start { study, start, .. } => self.run(study, start.attempt, roll),
             ClusterCommand::Copy { .. } if roll < 0.05 => {}
-            ClusterCommand::Shorten { .. } => {}
+            ClusterCommand::Shorten { .. }
+            | ClusterCommand::Suspend { .. }
+            | ClusterCommand::EndSuspended { .. } => {}
             ClusterCommand::Stop { study, attempt } => {
                 let event = Event::UnitFailed(attempt, Failure::Stopped);
                 self.schedule(5, ClusterEvent::Study { study, event });
