@@ -72,6 +72,11 @@ def show(first, count, best=2):
     lines = (f"epoch {it} val_loss {x + abs(it - best)}\\n" for it in range(first, first + count))
     os.write(1, "".join(lines).encode())
 """
+# Its fixed port keeps it from being suspended, so a pause ends its process.
+LISTENING = """
+import socket
+server = socket.create_server(("127.0.0.1", 23456), reuse_port=True)
+"""
 # It has saved a burst of epochs by the time that it prints the first of them.
 AHEAD = """
 for first in range(start, EPOCHS + 1, BURST):
@@ -353,15 +358,16 @@ class Defaults(Script):
 
     def test_a_program_that_always_fails_after_a_rung_falls_back_once(self):
         rest = "[search]\nspace.x = { low = 0.0, high = 1.0 }\npolicy = 'halving'\n[budget]\ntrials = 9\n"
-        self.study(script=PRINTING + FAILING_AT_RUNG, arguments="", rest=rest)
+        self.study(script=PRINTING + LISTENING + FAILING_AT_RUNG, arguments="", rest=rest, resumes="latest")
         self.assertIn("out of memory", self.said())
         failed = [it for it in self.json("trials", "run") if it["end"] == "failed"]
         starts = [self.text(f"starts-{it['config.x']!r}").split() for it in failed]
         self.assertEqual({it.count("3") for it in starts}, {1})
 
     def test_a_winner_that_the_budget_cannot_finish_is_named(self):
-        rest = "[search]\nspace.x = { low = 0.0, high = 1.0 }\n[budget]\ntrainings = 4\n"
-        self.study(script=PRINTING + "show(1, 4)\n", arguments="", rest=rest)
+        rest = "[search]\nspace.x = { low = 0.0, high = 1.0 }\n[budget]\ntrainings = 6\n"
+        script = "import wallaby\nfor it in range(1, 9): wallaby.report(val_loss=x + abs(it - 2), epoch=it)\n"
+        self.study(script=PRINTING + LISTENING + script, arguments="", rest=rest)
         self.assertIn("the budget was too small to train it to its end", self.said())
         self.assertEqual(self.json("trials", "run")[0]["end"], "stopped")
 
@@ -416,7 +422,7 @@ class Defaults(Script):
     def check_pruned_curves(self, script, best=2, policy=None, trials=9):
         budget = f"policy = '{policy}'\n[budget]\ntrials = {trials}\n" if policy else "[budget]\ntrainings = 5\n"
         rest = "[search]\nspace.x = { low = 0.0, high = 1.0 }\n" + budget
-        self.study(script=PRINTING + script, arguments="", rest=rest)
+        self.study(script=PRINTING + LISTENING + script, arguments="", rest=rest, resumes="latest")
         said = self.said()
         self.assertNotIn("its curve may lack", said)
         trials, rows = self.json("trials", "run"), list(csv.DictReader(self.text("run/curves.csv").splitlines()))

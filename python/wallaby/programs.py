@@ -37,7 +37,7 @@ def context() -> Context:
 def report(*values: Any, **metrics: Any) -> None:
     """Records one epoch: `report(accuracy=0.9)` or `report({"val loss": 0.2})`.
 
-    Returns once the files in `folder()` may change again, and a paused trial is promoted. In a pruned trial it raises
+    Returns once the files in `folder()` may change again. A paused trial waits here, and a pruned one gets
     `SystemExit`. In distributed training only rank 0 reports. Outside a study it prints the metrics as JSON.
     """
     if len(values) > 1 or not all(isinstance(value, dict) for value in values):

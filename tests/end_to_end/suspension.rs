@@ -117,6 +117,39 @@ fn a_trial_that_cannot_stay_suspended_starts_over_in_an_empty_folder() {
 }
 
 #[test]
+fn a_suspended_trial_makes_no_other_fail() {
+    let reader = "import fcntl; lock = open('lock', 'a+')
+fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB); fcntl.flock(lock, fcntl.LOCK_SH)";
+    // The first trial gets any port, and the others insist on it.
+    let listener = "import socket
+port = int(open('port').read()) if os.path.exists('port') else 0
+server = socket.create_server(('127.0.0.1', port))
+with open('port', 'w') as file: file.write(str(server.getsockname()[1]))";
+    for setup in [reader, listener] {
+        let sandbox = project(setup, CALL);
+        let study = run(&sandbox, &["--slots", "1"]);
+        assert_values_of_plain_runs(&study);
+        assert!(study.warnings.keys().any(|it| it.contains("that suspended trials held")));
+    }
+}
+
+#[test]
+fn a_program_unwinds_below_a_python_launcher() {
+    for launch in ["subprocess.run(command)", "os.system(' '.join(command))"] {
+        let sandbox = project("", CALL);
+        sandbox.write("inner.py", sandbox.read("train.py"));
+        let command = "command = [sys.executable, 'inner.py', sys.argv[1]]";
+        sandbox.write("train.py", format!("import os, subprocess, sys\n{command}\n{launch}\n"));
+        let study = run(&sandbox, &[]);
+        assert_values_of_plain_runs(&study);
+        for ((trial, _), logged) in events(&sandbox) {
+            assert_eq!(logged.last().unwrap(), "end");
+            assert_eq!(logged.len(), study.trials[trial as usize].results.len() + 1);
+        }
+    }
+}
+
+#[test]
 fn a_stated_resume_continues_from_the_save() {
     let sandbox = project(LOCK, CALL);
     let study = run(&sandbox, &["--slots", "1", "--set", "model.resumes=true"]);

@@ -71,6 +71,22 @@ proptest! {
     }
 }
 
+#[test]
+fn a_small_budget_allows_for_trials_that_start_over() {
+    for trials in 5..=9 {
+        let mut study = program_study(trials, EPOCHS, AUTO);
+        study.spec.search.inputs = crate::spec::Inputs::Named { lag: 8 };
+        let mut run = Processes::new(study, 2, false, 0);
+        run.can_suspend = false;
+        run.run();
+        let trained = run.study().epochs_trained();
+        assert!(
+            trained * 10 <= u64::from(trials * EPOCHS) * 11,
+            "{trials} trials: {trained} epochs"
+        );
+    }
+}
+
 /// A study on one slot, with the last unit and the checkpoint of its first suspended trial.
 fn with_suspended_trial() -> (Processes, UnitAttempt, Digest) {
     let mut run = Processes::new(program_study(TRIALS, EPOCHS, AUTO), 1, false, 0);

@@ -287,7 +287,6 @@ impl Machine {
     /// While a GPU is left out, there are more units than GPUs. One that finds none soon goes back to
     /// the leader, so that it may run elsewhere, and its wait does not count as its time.
     pub(crate) fn await_gpu(&self, job: &Job<'_>) -> Result<(), Error> {
-        self.make_room(false);
         let began = Instant::now();
         self.give_way();
         while !self.avoided(job.hosting).is_empty()

@@ -69,6 +69,7 @@ pub(crate) fn run_epoch_after(
         None if job.must_stop() => return Err(Error::Stopped),
         None => {
             hosting.check_code()?;
+            machine.await_room(job)?;
             machine.await_gpu(job)?;
             let prepared = start::prepare(job, kind, unit, storage)?;
             if let Leftover::Checkpoint(header) = prepared.leftover {
@@ -240,7 +241,7 @@ impl TrialProcess {
         }
         let followed = self.follow(job, storage);
         let followed = self.note_shared_files(followed);
-        let followed = followed.map_err(|error| self.excuse_lack_of_memory(job, error));
+        let followed = followed.map_err(|error| self.excuse_conflict(job, error));
         let is_announced = |it: &Exit| !it.early || it.returned.is_some() || it.pruned.is_some();
         let is_expected = match followed.as_ref().map(|result| &result.output.exit) {
             Ok(None) if self.detector.is_some() => return followed,

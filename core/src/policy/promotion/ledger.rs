@@ -24,6 +24,10 @@ pub(super) struct Ledger {
     limit: f64,
     /// The share of the paused training that is lost, because its process could not stay suspended.
     repeated_share: f64,
+    /// The same at worst: all of it, until a promoted trial has shown otherwise.
+    worst_share: f64,
+    /// What the running legs may repeat at worst, beyond their charge.
+    at_risk: f64,
     /// The time that a process takes to start, in epochs. A deterministic study cannot know it.
     startup: f64,
     /// A new trial starts whatever it costs: it is the first, or the budget counts trials.
@@ -39,7 +43,15 @@ impl Ledger {
             trials.filter_map(|(trial, seen)| Some((study.legs.of(trial.id)?, *seen)))
         };
         let has_processes = spec.workload().keeps_slots();
-        let repeated_share = repeated_share(trials());
+        let seen_share = repeated_share(trials());
+        let repeated_share = seen_share.unwrap_or(0.0);
+        let worst_share = seen_share.unwrap_or(has_processes.into());
+        let uncharged = |leg: &Leg| {
+            let new = leg.until.unwrap_or(view.length.epochs).saturating_sub(leg.from);
+            (worst_share * f64::from(leg.from) - f64::from(leg.epochs.saturating_sub(new))).max(0.0)
+        };
+        let running = trials().filter(|(_, seen)| matches!(seen.state, State::Running(_)));
+        let at_risk = running.filter_map(|(legs, _)| legs.legs.last()).map(uncharged).sum();
         let startup =
             if has_processes && study.width().is_none() { study.startup_epochs() } else { 0.0 };
         let spent: f64 = trials().map(|(legs, seen)| spent(legs, seen, startup)).sum();
@@ -74,6 +86,8 @@ impl Ledger {
             budget,
             limit,
             repeated_share,
+            worst_share,
+            at_risk,
             startup,
             owes_a_start: is_first || !spec.reinvests(),
             is_in_final_stretch: spec.reinvests()
@@ -93,7 +107,9 @@ impl Ledger {
     }
 
     pub(super) fn affords(&self, leg: &Leg) -> bool {
-        self.spent + f64::from(leg.epochs) <= self.limit
+        let spent = self.spent + f64::from(leg.epochs);
+        let at_risk = self.at_risk + (self.worst_share - self.repeated_share) * f64::from(leg.from);
+        spent <= self.limit && (at_risk == 0.0 || spent + at_risk <= OVERDRAFT * self.budget)
     }
 
     pub(super) fn affords_winner(&self, leg: &Leg) -> bool {
@@ -120,8 +136,8 @@ fn spent(legs: &TrialLegs, seen: Seen, startup: f64) -> f64 {
     f64::from(trained) + done.iter().map(restart).sum::<f64>()
 }
 
-/// The share of their epochs that promoted trials have repeated.
-fn repeated_share<'a>(trials: impl Iterator<Item = (&'a TrialLegs, Seen)>) -> f64 {
+/// The share of their epochs that promoted trials have repeated, once one has a result.
+fn repeated_share<'a>(trials: impl Iterator<Item = (&'a TrialLegs, Seen)>) -> Option<f64> {
     let (mut repeated, mut resumed) = (0.0, 0.0);
     for (legs, seen) in trials {
         for leg in seen_legs(legs, seen).iter().filter(|leg| leg.from > 0) {
@@ -129,5 +145,5 @@ fn repeated_share<'a>(trials: impl Iterator<Item = (&'a TrialLegs, Seen)>) -> f6
             resumed += f64::from(leg.from);
         }
     }
-    if resumed > 0.0 { f64::min(repeated / resumed, 1.0) } else { 0.0 }
+    (resumed > 0.0).then(|| f64::min(repeated / resumed, 1.0))
 }

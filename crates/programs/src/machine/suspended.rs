@@ -3,10 +3,11 @@
 
 use super::Machine;
 use crate::trial::{Footprint, TrialProcess};
-use crate::{Hosting, locked};
+use crate::{Error, Hosting, Job, locked};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 
 /// Each has about ten open files in this process.
@@ -17,6 +18,9 @@ const HOST_RESERVE: f64 = 0.1;
 
 /// This share of a GPU's memory stays free for the next trial.
 const GPU_RESERVE: f64 = 0.5;
+
+/// A new trial that has waited this long for room goes back to the leader, so that its wait is not its time.
+const ROOM_WAIT: Duration = Duration::from_millis(500);
 
 const HOST_IS_SHORT: &str = "the running trials needed its memory";
 const GPU_IS_SHORT: &str = "the running trials needed its GPU memory";
@@ -49,8 +53,26 @@ pub(super) struct Suspended {
     entries: Mutex<BTreeMap<Owner, Entry>>,
     /// Held by the thread that makes room, so that two do not end processes for the same shortage.
     review: Mutex<()>,
+    /// How many are about to be suspended or to end, and may still hold what a new trial needs.
+    leaving: Arc<AtomicUsize>,
     /// How many are being ended in the background.
     ending: Arc<AtomicUsize>,
+}
+
+/// Counts until it is dropped.
+struct Count(Arc<AtomicUsize>);
+
+impl Count {
+    fn raise(counter: &Arc<AtomicUsize>) -> Self {
+        counter.fetch_add(1, SeqCst);
+        Self(Arc::clone(counter))
+    }
+}
+
+impl Drop for Count {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, SeqCst);
+    }
 }
 
 impl Suspended {
@@ -70,15 +92,19 @@ impl Suspended {
     }
 
     fn end_in_background(&self, entry: Entry, end: fn(TrialProcess)) {
-        let ending = Arc::clone(&self.ending);
-        ending.fetch_add(1, SeqCst);
+        let (leaving, ending) = (Count::raise(&self.leaving), Count::raise(&self.ending));
         std::thread::spawn(move || {
-            if let Some(State::Leaving(process) | State::Suspended(process, _)) =
-                locked(&entry).take()
-            {
-                end(*process);
+            let _ending = ending;
+            match locked(&entry).take() {
+                Some(State::Suspended(process, footprint))
+                    if footprint.holds_only_host_memory() =>
+                {
+                    drop(leaving);
+                    end(*process);
+                }
+                Some(State::Leaving(process) | State::Suspended(process, _)) => end(*process),
+                _ => {}
             }
-            ending.fetch_sub(1, SeqCst);
         });
     }
 
@@ -130,11 +156,29 @@ fn host_memory() -> (u64, u64) {
 
 impl Machine {
     /// Takes the process that waits in a slot out of it. It is suspended before any other needs its resources.
-    pub fn suspend(&self, slot: u32) {
+    pub fn suspend(self: &Arc<Self>, slot: u32) {
         let Some((_, process)) = locked(&self.residents).remove(&slot) else { return };
         let (owner, entry) = (process.owner(), Some(State::Leaving(Box::new(process))));
         let earlier = locked(&self.suspended.entries).insert(owner, Arc::new(Mutex::new(entry)));
         earlier.into_iter().for_each(|it| self.suspended.end_in_background(it, TrialProcess::end));
+        let (machine, leaving) = (Arc::clone(self), Count::raise(&self.suspended.leaving));
+        std::thread::spawn(move || {
+            machine.make_room(false);
+            drop(leaving);
+        });
+    }
+
+    /// Waits until the processes that have left their slots are out of the way. One may be slow to end.
+    pub(crate) fn await_room(&self, job: &Job<'_>) -> Result<(), Error> {
+        let began = Instant::now();
+        while self.suspended.leaving.load(SeqCst) > 0 {
+            if began.elapsed() > ROOM_WAIT {
+                return Err(Error::Stopped);
+            }
+            job.send_heartbeat(true)?;
+            std::thread::sleep(Duration::from_millis(2));
+        }
+        Ok(())
     }
 
     /// Ends a trial's suspended process in the background.
@@ -208,11 +252,11 @@ impl Machine {
         }
     }
 
-    /// Ends all suspended processes that hold memory on these GPUs. Returns whether there were any.
-    pub(crate) fn clear_gpus(&self, gpus: &[usize]) -> bool {
+    /// Ends the suspended processes that may have made a running trial fail. Returns whether there were any.
+    pub(crate) fn end_rivals(&self, is_rival: impl Fn(&Footprint) -> bool) -> bool {
         let mut ranked = self.suspended.ranked();
-        ranked.retain(|(_, footprint)| footprint.gpus.iter().any(|gpu| gpus.contains(gpu)));
-        ranked.iter().for_each(|(entry, _)| give_up(entry, GPU_IS_SHORT));
+        ranked.retain(|(_, footprint)| is_rival(footprint));
+        ranked.iter().for_each(|(entry, _)| give_up(entry, "a running trial needed what it held"));
         !ranked.is_empty()
     }
 }

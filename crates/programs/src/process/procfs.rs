@@ -56,19 +56,19 @@ pub(crate) fn is_python(process: u32) -> bool {
     program.file_name().is_some_and(|name| name.to_string_lossy().starts_with("python"))
 }
 
-/// Whether it holds an exclusive lock on a file outside `own`.
-pub(crate) fn holds_lock(process: u32, own: &[&Path]) -> bool {
+/// Whether it holds a lock of this kind, `READ` or `WRITE`, on a file outside `own`.
+pub(crate) fn holds_lock(process: u32, kind: &str, own: &[&Path]) -> bool {
     let mut shared = open_files(process).filter(|it| !own.iter().any(|own| it.1.starts_with(own)));
     shared.any(|(link, _)| {
         let info = Path::new(&format!("/proc/{process}/fdinfo"))
             .join(link.file_name().unwrap_or_default());
         let info = fs::read_to_string(info).unwrap_or_default();
-        info.lines().any(|line| line.starts_with("lock:") && line.contains(" WRITE "))
+        info.lines().any(|line| line.starts_with("lock:") && line.contains(kind))
     })
 }
 
 /// The TCP ports on which these processes listen.
-pub(crate) fn listening_ports(processes: &[u32]) -> impl Iterator<Item = u16> {
+pub(crate) fn listening_ports(processes: &[u32]) -> impl Iterator<Item = u16> + use<> {
     const LISTEN: &str = "0A";
     let inode = |(_, target): (PathBuf, PathBuf)| {
         Some(target.to_str()?.strip_circumfix("socket:[", "]")?.to_owned())

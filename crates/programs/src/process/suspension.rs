@@ -3,6 +3,7 @@
 use super::tree::{Stat, pid};
 use super::{POLL, Process, procfs};
 use rustix::process::{Signal, kill_process};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// A process in an uninterruptible wait stops only after that.
@@ -40,10 +41,10 @@ impl Process {
     }
 
     /// Whether one of these members has locked a file that is not the trial's own.
-    pub(crate) fn holds_lock(&self, members: &[u32]) -> bool {
+    pub(crate) fn holds_lock(&self, members: &[u32], kind: &str) -> bool {
         let files =
             self.workspace.files().canonicalize().unwrap_or_else(|_| self.workspace.files());
-        members.iter().any(|id| procfs::holds_lock(*id, &[&files, self.workspace.path()]))
+        members.iter().any(|id| procfs::holds_lock(*id, kind, &[&files, self.workspace.path()]))
     }
 
     /// Sets whether the OOM killer prefers it to running trials.
@@ -51,40 +52,46 @@ impl Process {
         self.tree.members().iter().for_each(|it| set_oom_score(it.id, is_expendable));
     }
 
-    /// Raises `SystemExit` in the program's outermost Python processes, and calls `unblock` while it waits up
-    /// to the grace period for their exit. Their launchers get SIGTERM, so that no shell starts its next command.
+    /// Raises `SystemExit` in the program's Python processes, and calls `unblock` while it waits up to the grace
+    /// period for their exit. The innermost go first, since a Python launcher that unwinds kills its child. Other
+    /// launchers get SIGTERM, so that no shell starts its next command.
     pub(crate) fn unwind(&mut self, mut unblock: impl FnMut()) {
         let Some(signal) = Signal::from_named_raw(UNWIND) else { return };
         if self.status.is_some() || self.handles_sigterm() {
             return;
         }
+        self.freeze();
         let members = self.tree.members();
-        let ancestors = |member: &Stat| {
+        let ancestors = |member: &Stat| -> Vec<u32> {
             let parent = |of: &Stat| members.iter().find(|it| it.id == of.parent);
-            std::iter::successors(parent(member), |it| parent(it))
-                .map(|it| it.id)
-                .collect::<Vec<_>>()
+            std::iter::successors(parent(member), |it| parent(it)).map(|it| it.id).collect()
         };
-        let unwinds = |id: u32| {
-            let caught = procfs::size_and_caught_signals(id).map_or(0, |(_, caught)| caught);
-            caught >> (UNWIND - 1) & 1 == 1 && procfs::is_python(id)
-        };
-        let is_outermost = |it: &&Stat| unwinds(it.id) && !ancestors(it).into_iter().any(unwinds);
-        let outermost: Vec<&Stat> = members.iter().filter(is_outermost).collect();
-        if outermost.is_empty() {
-            return;
+        let mut levels: BTreeMap<usize, Vec<&Stat>> = BTreeMap::new();
+        for member in members.iter().filter(|it| unwinds(it.id)) {
+            levels.entry(ancestors(member).len()).or_default().push(member);
         }
-        for member in &outermost {
-            ancestors(member).into_iter().for_each(|id| send(id, Signal::TERM));
-            send(member.id, signal);
-        }
-        self.tree.signal_known(Signal::CONT);
         let began = Instant::now();
-        while began.elapsed() < self.grace && !outermost.iter().all(|it| procfs::has_exited(it.id))
-        {
-            unblock();
-            self.poll(None, POLL);
+        while let Some((_, level)) = levels.pop_last() {
+            let launchers: Vec<u32> = level.iter().flat_map(|it| ancestors(it)).collect();
+            launchers.iter().filter(|id| !unwinds(**id)).for_each(|id| send(*id, Signal::TERM));
+            level.iter().for_each(|it| send(it.id, signal));
+            // If the launchers exited, the kernel would send SIGHUP to a group that has stopped members.
+            let waits = |id: u32| {
+                launchers.contains(&id) || levels.values().flatten().any(|it| it.id == id)
+            };
+            members.iter().filter(|it| !waits(it.id)).for_each(|it| send(it.id, Signal::CONT));
+            let deadline = began + self.grace / (levels.len() as u32 + 1);
+            while Instant::now() < deadline && !level.iter().all(|it| procfs::has_exited(it.id)) {
+                unblock();
+                self.poll(None, POLL);
+            }
         }
         self.grace = self.grace.saturating_sub(began.elapsed());
     }
+}
+
+/// Whether it is a Python process with our handler.
+fn unwinds(process: u32) -> bool {
+    let caught = procfs::size_and_caught_signals(process).map_or(0, |(_, caught)| caught);
+    caught >> (UNWIND - 1) & 1 == 1 && procfs::is_python(process)
 }

@@ -9,8 +9,13 @@ use wallaby_core::unit::{Discard, Failure};
 /// How long a program may run on to release a file lock, such as that of a tracker's database.
 const UNLOCKING_MAX: Duration = Duration::from_secs(1);
 
-const OUT_OF_MEMORY: &str = "the program ran out of GPU memory beside suspended trials, so those were ended \
-    and it started over";
+const CONFLICT: &str = "the program lacked GPU memory, a lock or a port that suspended trials held, so those \
+    were ended and it started over";
+
+/// Words of the errors that a suspended process can cause in another.
+const MEMORY_ERRORS: [&str; 4] = ["out of memory", "outofmemory", "alloc failed", "exhausted"];
+const LOCK_ERRORS: [&str; 3] = ["locked", " lock", "temporarily unavailable"];
+const PORT_ERRORS: [&str; 2] = ["already in use", "eaddrinuse"];
 
 /// What a suspended process holds, and how good its trial is.
 #[derive(Debug, Clone)]
@@ -22,10 +27,18 @@ pub(crate) struct Footprint {
     pub(crate) epochs: u32,
     /// Its last objective; lower is better.
     pub(crate) cost: f64,
+    /// It holds a shared lock, which keeps out writers.
+    has_lock: bool,
+    /// It listens on a port that it has probably not chosen itself.
+    has_port: bool,
     members: Vec<u32>,
 }
 
 impl Footprint {
+    pub(crate) fn holds_only_host_memory(&self) -> bool {
+        self.gpus.is_empty() && !self.has_lock && !self.has_port
+    }
+
     /// Whether all its processes still exist.
     pub(crate) fn is_alive(&self) -> bool {
         !self.members.iter().any(|id| procfs::has_exited(*id))
@@ -75,7 +88,7 @@ impl TrialProcess {
     pub(crate) fn suspend(&mut self) -> Result<Footprint, String> {
         let began = Instant::now();
         let mut members = self.process.freeze();
-        while self.process.holds_lock(&members) {
+        while self.process.holds_lock(&members, "WRITE") {
             if self.blocked.is_some() || began.elapsed() > UNLOCKING_MAX {
                 return Err("it holds a file lock that other trials may need".to_owned());
             }
@@ -98,21 +111,26 @@ impl TrialProcess {
             gpus: if uses_gpu { self.lease.gpus.clone() } else { Vec::new() },
             epochs: self.stored_epochs,
             cost: self.cost,
+            has_lock: self.process.holds_lock(&members, "READ"),
+            has_port: procfs::listening_ports(&members).next().is_some(),
             members,
         })
     }
 
-    /// Suspended trials must not make one fail that fits on its GPU alone.
-    pub(super) fn excuse_lack_of_memory(&self, job: &Job<'_>, error: Error) -> Error {
-        let is_lack = |reason: &str| {
-            let reason = reason.to_lowercase().replace('_', " ");
-            ["out of memory", "outofmemory", "alloc failed", "exhausted"]
-                .iter()
-                .any(|words| reason.contains(words))
+    /// Suspended trials must not make one fail that would succeed alone.
+    pub(super) fn excuse_conflict(&self, job: &Job<'_>, error: Error) -> Error {
+        let Error::Failed(reason) = &error else { return error };
+        let text = reason.to_lowercase().replace('_', " ");
+        let mentions = |errors: &[&str]| errors.iter().any(|words| text.contains(words));
+        let is_rival = |other: &Footprint| {
+            mentions(&MEMORY_ERRORS) && other.gpus.iter().any(|it| self.lease.gpus.contains(it))
+                || mentions(&LOCK_ERRORS) && other.has_lock
+                || mentions(&PORT_ERRORS) && other.has_port
         };
-        let is_excused = matches!(&error, Error::Failed(reason) if is_lack(reason))
-            && job.hosting.machine().clear_gpus(&self.lease.gpus);
-        if is_excused { start_over(OUT_OF_MEMORY.to_owned()) } else { error }
+        match job.hosting.machine().end_rivals(is_rival) {
+            true => start_over(CONFLICT.to_owned()),
+            false => error,
+        }
     }
 
     /// Ends a process that waits between two units. Python unwinds first, unless it handles SIGTERM itself.
