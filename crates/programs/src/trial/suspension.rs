@@ -86,6 +86,9 @@ impl TrialProcess {
     /// # Errors
     /// Why it would harm itself or other trials if it stayed suspended.
     pub(crate) fn suspend(&mut self) -> Result<Footprint, String> {
+        if cfg!(not(target_os = "linux")) && self.process.status.is_none() {
+            return Err("this system does not show what its processes hold".to_owned());
+        }
         let began = Instant::now();
         let mut members = self.process.freeze();
         while self.process.holds_lock(&members, "WRITE") {
@@ -103,9 +106,12 @@ impl TrialProcess {
         {
             return Err(format!("it listens on port {port}, which other trials may need"));
         }
+        let uses_gpu = members.iter().any(|id| procfs::has_gpu_open(*id));
+        if uses_gpu && self.lease.gpus.is_empty() {
+            return Err("it uses a GPU that Wallaby has not assigned to it".to_owned());
+        }
         self.process.set_expendable(true);
         self.lease.release();
-        let uses_gpu = members.iter().any(|id| procfs::has_gpu_open(*id));
         Ok(Footprint {
             bytes: members.iter().map(|id| procfs::proportional_bytes(*id)).sum(),
             gpus: if uses_gpu { self.lease.gpus.clone() } else { Vec::new() },
