@@ -63,7 +63,7 @@ fn events(sandbox: &Sandbox) -> BTreeMap<(u32, u32), Vec<String>> {
     all
 }
 
-/// The state letter of a process that has not exited.
+/// The state code of a process that has not exited.
 fn state_of(process: u32) -> Option<char> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     stat.rsplit_once(") ")?.1.chars().next().filter(|state| *state != 'Z')

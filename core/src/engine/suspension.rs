@@ -146,7 +146,7 @@ impl Engine {
         }
     }
 
-    /// Whether the trial's next unit belongs to a suspended process, and nobody has said that a new one
+    /// Whether the trial's next unit belongs to a suspended process, and the user has not said that a new one
     /// would continue exactly. A trial with another's weights has no other way to get them.
     pub(super) fn needs_its_process(&self, trial: &Trial) -> bool {
         let Creation { spec, stated, .. } = &self.study.creation;

@@ -312,14 +312,14 @@ impl Machine {
         let is_idle = |_: &u32, resident: &mut (Instant, _)| resident.0.elapsed() > RESIDENT_IDLE;
         let idle = locked(&self.residents).extract_if(.., is_idle).next();
         drop(idle);
-        self.make_room(false);
+        self.reclaim(false);
         self.check_terminating(POLL)?;
         job.send_heartbeat(true)
     }
 
     /// Waits for the resources of one trial.
     pub(crate) fn lease(&self, job: &Job<'_>) -> Result<Lease, Error> {
-        self.make_room(true);
+        self.reclaim(true);
         self.lease_on(job, None)
     }
 
@@ -413,7 +413,7 @@ fn reap_idle(machine: &Weak<Machine>) {
         for parked in locked(&machine.residents).extract_if(.., is_overdue) {
             std::thread::spawn(move || drop(parked));
         }
-        machine.make_room(false);
+        machine.reclaim(false);
         machine.watched.forget_idle(WORKER_IDLE_MIN);
     }
 }

@@ -69,7 +69,7 @@ pub(crate) fn run_epoch_after(
         None if job.must_stop() => return Err(Error::Stopped),
         None => {
             hosting.check_code()?;
-            machine.await_room(job)?;
+            machine.await_leaving(job)?;
             machine.await_gpu(job)?;
             let prepared = start::prepare(job, kind, unit, storage)?;
             if let Leftover::Checkpoint(header) = prepared.leftover {

@@ -165,7 +165,7 @@ fn nvidia_ids(listing: &str) -> Vec<String> {
     ids
 }
 
-/// In an exclusive compute mode, a GPU has no room for a second process.
+/// In an exclusive compute mode, a GPU admits no second process.
 fn free_share(row: &str) -> Option<f64> {
     let [free, total, mode] = row.trim().split(", ").collect::<Vec<_>>()[..] else { return None };
     let share = free.parse::<f64>().ok()? / total.parse::<f64>().ok()?;

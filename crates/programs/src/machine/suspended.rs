@@ -19,8 +19,8 @@ const HOST_RESERVE: f64 = 0.1;
 /// This share of a GPU's memory stays free for the next trial.
 const GPU_RESERVE: f64 = 0.5;
 
-/// A new trial that has waited this long for room goes back to the leader, so that its wait is not its time.
-const ROOM_WAIT: Duration = Duration::from_millis(500);
+/// A new trial that has waited this long for leaving ones goes back to the leader, so that its wait is not its time.
+const LEAVING_WAIT: Duration = Duration::from_millis(500);
 
 const HOST_IS_SHORT: &str = "the running trials needed its memory";
 const GPU_IS_SHORT: &str = "the running trials needed its GPU memory";
@@ -51,7 +51,7 @@ type Entry = Arc<Mutex<Option<State>>>;
 pub(super) struct Suspended {
     /// Locked only briefly, since the Supervisor uses it.
     entries: Mutex<BTreeMap<Owner, Entry>>,
-    /// Held by the thread that makes room, so that two do not end processes for the same shortage.
+    /// Held by the thread that reclaims memory, so that two do not end processes for the same shortage.
     review: Mutex<()>,
     /// How many are about to be suspended or to end, and may still hold what a new trial needs.
     leaving: Arc<AtomicUsize>,
@@ -163,16 +163,16 @@ impl Machine {
         earlier.into_iter().for_each(|it| self.suspended.end_in_background(it, TrialProcess::end));
         let (machine, leaving) = (Arc::clone(self), Count::raise(&self.suspended.leaving));
         std::thread::spawn(move || {
-            machine.make_room(false);
+            machine.reclaim(false);
             drop(leaving);
         });
     }
 
     /// Waits until the processes that have left their slots are out of the way. One may be slow to end.
-    pub(crate) fn await_room(&self, job: &Job<'_>) -> Result<(), Error> {
+    pub(crate) fn await_leaving(&self, job: &Job<'_>) -> Result<(), Error> {
         let began = Instant::now();
         while self.suspended.leaving.load(SeqCst) > 0 {
-            if began.elapsed() > ROOM_WAIT {
+            if began.elapsed() > LEAVING_WAIT {
                 return Err(Error::Stopped);
             }
             job.send_heartbeat(true)?;
@@ -195,7 +195,7 @@ impl Machine {
         let owner = (hosting.study(), hosting.trial);
         let entry = locked(&self.suspended.entries).get(&owner).cloned()?;
         // One that is promoted at once is judged like the others, so that the outcome does not depend on timing.
-        self.make_room(true);
+        self.reclaim(true);
         locked(&self.suspended.entries).remove(&owner);
         let state = match locked(&entry).take()? {
             State::Suspended(process, footprint) if !footprint.is_alive() => {
@@ -211,7 +211,7 @@ impl Machine {
 
     /// Suspends the processes that have left their slots, and ends the worst ones while memory is short.
     /// The GPUs are looked at only if a process `is_starting`, since asking the driver takes long.
-    pub(super) fn make_room(&self, is_starting: bool) {
+    pub(super) fn reclaim(&self, is_starting: bool) {
         let _review = locked(&self.suspended.review);
         for entry in self.suspended.entries() {
             let mut state = locked(&entry);
@@ -234,11 +234,11 @@ impl Machine {
             give_up(entry, HOST_IS_SHORT);
         }
         if is_starting {
-            self.make_room_on_gpus();
+            self.reclaim_gpu_memory();
         }
     }
 
-    fn make_room_on_gpus(&self) {
+    fn reclaim_gpu_memory(&self) {
         let ranked = self.suspended.ranked();
         // A GPU that is fully in use is judged once a trial has left it.
         let used = locked(&self.usage).milligpus.clone();
