@@ -9,8 +9,8 @@ use crate::error::{Code, Error};
 use crate::format::timestamp;
 use clap::Args;
 use std::path::PathBuf;
-use std::time::Duration;
-use wallaby_actors::cluster::api_types::{MemberInfo, NodeState, Role};
+use std::time::{Duration, Instant};
+use wallaby_actors::cluster::api_types::{MemberInfo, NodeInfo, NodeState, Role};
 use wallaby_actors::cluster::node::forced_recovery::{
     ForcedRecovery, ForcedRecoveryError, RecoveryTarget,
 };
@@ -24,6 +24,9 @@ use wallaby_train::Registry;
 
 /// How long `recover` waits for a leader to respond before it assumes that there is none.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long gossip may take to show that voters are lost.
+const SETTLING_MAX: Duration = Duration::from_secs(60);
 
 /// Back up a cluster to a single file
 #[derive(Debug, Args)]
@@ -196,6 +199,22 @@ pub(super) fn recover(args: &RecoverArgs) -> CommandResult {
 const TOO_FEW_NODES: &str = "the nodes that respond have no cluster yet: they restore the \
     mirror, or start an empty cluster, once as many run as cluster.voters";
 
+/// Each node notices a loss at its own time, so the one that answers may still show a quorum that no leader confirms.
+async fn settled_nodes(client: &Client) -> Result<Vec<NodeInfo>, ClusterError> {
+    let began = Instant::now();
+    loop {
+        let nodes = client.nodes().await?;
+        if !has_quorum(&nodes) {
+            return Ok(nodes);
+        }
+        match client.call(operations::list_members()).await {
+            Ok(_) => return Ok(nodes),
+            Err(error) if began.elapsed() > SETTLING_MAX => return Err(error),
+            Err(_) => tokio::time::sleep(LEADER_TIMEOUT / 10).await,
+        }
+    }
+}
+
 fn recover_from_mirror(args: &LocalNodeArgs) -> CommandResult {
     let overrides = ConfigOverrides::from_environment(&args.settings);
     let config = match &args.config {
@@ -207,7 +226,7 @@ fn recover_from_mirror(args: &LocalNodeArgs) -> CommandResult {
     let mirror = config.mirror.clone().ok_or_else(|| Error::Usage(expected.to_owned()))?;
     let secret = Secret::read(&config.secret_file).map_err(ClusterError::from)?.cluster_id();
     let client = Client::new(config)?.with_leader_timeout(LEADER_TIMEOUT);
-    let nodes = block_on(client.nodes())?;
+    let nodes = block_on(settled_nodes(&client))?;
     let cluster = client.cluster_id().and_then(|id| id.parse().ok());
     let cluster = cluster.ok_or_else(|| Error::Usage(TOO_FEW_NODES.to_owned()))?;
     if has_quorum(&nodes) {
