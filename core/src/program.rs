@@ -44,7 +44,7 @@ pub struct ProgramSpec {
     /// Set if the function defines the search space as it runs.
     #[n(4)]
     pub dynamic: Option<Dynamic>,
-    /// Each trial gets a working directory of its own.
+    /// Each trial gets a private view of the project, unless this is false.
     #[n(6)]
     pub private_directory: Option<bool>,
     /// Set if epochs are marks on the program's own counter, instead of its reports.
@@ -294,6 +294,18 @@ pub struct ProgramOutput {
     /// That depends on timing too.
     #[n(22)]
     pub has_exited: Option<bool>,
+    /// The checkpoint has no model that was saved for its epoch.
+    #[n(23)]
+    pub lacks_model: Option<bool>,
+    /// The program has saved a model after its first report, so it is one that saves models.
+    #[n(24)]
+    pub saves_models: Option<bool>,
+    /// The program has exited, and has only then saved the model of its best epoch.
+    #[n(25)]
+    pub has_final_best: Option<bool>,
+    /// The checkpoint's new model is that of the previous epoch.
+    #[n(26)]
+    pub has_previous_model: Option<bool>,
 }
 
 /// How a program finished.

@@ -122,6 +122,8 @@ pub struct Study {
     pub(crate) takes_whole_visits: bool,
     /// Whether its program continued from its saves, when it was last restarted with some.
     pub(crate) resumes: Option<bool>,
+    /// Its program was seen to save models.
+    pub(crate) saves_models: bool,
     pub(crate) legs: Legs,
     /// See [`Spec::is_asynchronous`]. It stays as it was when the study was created.
     pub(crate) is_asynchronous: bool,
@@ -169,6 +171,7 @@ impl Study {
             slot_time: SlotTime::default(),
             takes_whole_visits: false,
             resumes: None,
+            saves_models: false,
             legs: Legs::default(),
             enqueued: creation.spec.search.first.iter().cloned().collect(),
             is_asynchronous: creation.spec.is_asynchronous(),

@@ -140,6 +140,8 @@ pub struct Trial {
     pub(crate) late_state: Option<Digest>,
     /// The last checkpoint with [`crate::program::ProgramOutput::has_exited`].
     pub(crate) exited_state: Option<Digest>,
+    /// Which of its epochs have a model.
+    pub(crate) models: ranking::Models,
     /// The checkpoints whose files were not saved together with their metrics.
     unscored: BTreeSet<Digest>,
     /// The checkpoint with which its program had exited when a user extended it.
@@ -213,6 +215,7 @@ impl Trial {
             file_orders: BTreeMap::new(),
             late_state: None,
             exited_state: None,
+            models: Default::default(),
             unscored: BTreeSet::new(),
             extended_from: None,
             fallback_epoch: None,

@@ -354,6 +354,7 @@ impl Study {
         }
         let skipped = self.skipped_by(trial, commit);
         self.takes_whole_visits |= commit.output.visit().is_some_and(|visit| visit.is_whole);
+        self.note_models(commit);
         let trial = &mut self.trials[id.0 as usize];
         let has_resumed = commit.output.program.as_ref().and_then(|it| it.has_resumed);
         self.resumes = has_resumed.filter(|_| trial.has_saved()).or(self.resumes);

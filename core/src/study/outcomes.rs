@@ -96,6 +96,19 @@ impl Study {
         }
     }
 
+    /// From the first saved model on, the trials without one rank after the others.
+    pub(super) fn note_models(&mut self, commit: &Commit) {
+        let saves = commit.output.program.as_ref().is_some_and(|it| it.saves_models.is_some());
+        if self.saves_models {
+            self.trials[commit.unit.trial.0 as usize].expect_model();
+        } else if saves {
+            self.saves_models = true;
+            self.trials.iter_mut().for_each(Trial::expect_model);
+            let all = self.trials.iter().filter_map(|trial| self.ranked(trial.id));
+            self.best = all.min_by(|a, b| self.compare(a, b));
+        }
+    }
+
     pub(super) fn rank_ended(&mut self, id: TrialId) {
         let trial = &mut self.trials[id.0 as usize];
         match trial.end {

@@ -1,4 +1,5 @@
-//! Which of a trial's values ranks it: its best epoch, its last, or what its function returned.
+//! Which of a trial's values ranks it: its best epoch, its last, or what its function returned. If its
+//! program saves models, the best epoch is the best one whose model is kept.
 
 use super::{EpochResult, Trial};
 use crate::ids::{Digest, Epoch};
@@ -6,6 +7,7 @@ use crate::record::{Commit, TrialEnd};
 use crate::spec::{Direction, Ranking, Spec};
 use crate::unit::Metrics;
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 /// The result that ranks a trial: by default its best epoch.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -18,7 +20,7 @@ pub struct Best {
     pub loss: f64,
     /// The checkpoint at that epoch.
     pub state: Digest,
-    /// The study ranks by final values, and this trial has not completed.
+    /// The study ranks by final values and this trial has not completed, or it lacks the model that others have.
     pub is_provisional: bool,
 }
 
@@ -30,6 +32,19 @@ impl Best {
             .then(direction.compare(self.value, other.value))
             .then(self.loss.total_cmp(&other.loss))
     }
+}
+
+/// What is known about the models in a trial's checkpoints.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Models {
+    /// Its own program saves models.
+    are_saved: bool,
+    /// That of some trial of the study does.
+    are_expected: bool,
+    /// The epochs without one.
+    lacking: BTreeSet<Epoch>,
+    /// Its `best` has none.
+    best_lacks: bool,
 }
 
 pub(super) fn is_within_limits(metrics: &Metrics, spec: &Spec) -> bool {
@@ -47,6 +62,11 @@ fn candidate(result: &EpochResult, spec: &Spec, loss_breaks_ties: bool) -> Optio
     Some(Best { epoch: result.epoch, value, loss, state: result.state, is_provisional })
 }
 
+fn beats(new: Best, old: Best, spec: &Spec) -> bool {
+    let new = Best { is_provisional: old.is_provisional, ..new };
+    new.compare(&old, spec.objective.direction).is_lt()
+}
+
 impl Trial {
     /// It has completed, or `search.patience` has stopped it. A pruned trial might have improved further.
     pub(crate) fn has_trained_to_its_end(&self, spec: &Spec) -> bool {
@@ -61,42 +81,94 @@ impl Trial {
     /// Updates the ranking with the newest result.
     pub(super) fn rank_epoch(&mut self, spec: &Spec, loss_breaks_ties: bool) {
         let new = self.results.last().and_then(|result| candidate(result, spec, loss_breaks_ties));
-        let beats = |new: Best, old: Best| {
-            let new = Best { is_provisional: old.is_provisional, ..new };
-            new.compare(&old, spec.objective.direction).is_lt()
-        };
-        let improves = new.is_some_and(|new| self.peak.is_none_or(|old| beats(new, old)));
+        let improves = new.is_some_and(|new| self.peak.is_none_or(|old| beats(new, old, spec)));
         if improves {
             self.peak = new;
         }
-        if improves || spec.ranking == Some(Ranking::Last) || self.ranks_last {
-            self.set_best(new, None, spec);
+        if self.ranks_by_last(spec) {
+            return self.set_best(new, None, false, spec);
+        }
+        let lacks = self.models.lacking.contains(&self.epoch);
+        let replaces = match new {
+            Some(new) if self.models.are_saved => self.is_outranked_by(new, lacks, spec),
+            _ => improves,
+        };
+        if replaces {
+            self.set_best(new, None, lacks, spec);
         }
     }
 
-    /// A snapshot or exit may have the last epoch's files, or show that only this epoch counts.
+    fn ranks_by_last(&self, spec: &Spec) -> bool {
+        spec.ranking == Some(Ranking::Last) || self.ranks_last
+    }
+
+    /// An epoch with a model precedes all that lack one.
+    fn is_outranked_by(&self, new: Best, lacks: bool, spec: &Spec) -> bool {
+        self.best.is_none_or(|old| match lacks == self.models.best_lacks {
+            true => beats(new, old, spec),
+            false => !lacks,
+        })
+    }
+
+    /// A checkpoint may have the model of an epoch that is ranked already, or show that only the last one counts.
     pub(super) fn rank_later_files(&mut self, commit: &Commit, spec: &Spec) {
-        let (Some(program), Some(last)) = (&commit.output.program, self.results.last()) else {
-            return;
-        };
+        let Some(program) = &commit.output.program else { return };
         let is_exit = program.exit.as_ref().is_some_and(|exit| exit.early);
+        let lacks = program.lacks_model.is_some();
+        self.models.are_saved |= program.saves_models.is_some();
+        if !is_exit && !commit.output.is_snapshot() {
+            self.models.lacking.retain(|epoch| *epoch < self.epoch);
+            self.models.lacking.extend(lacks.then_some(self.epoch));
+        }
+        let with_files =
+            |result: &EpochResult| EpochResult { state: commit.output.state, ..result.clone() };
+        let Some(last) = self.results.last().map(with_files) else { return };
+        let completes = program.completes_epoch.is_some();
         let replaces = match self.best.is_some_and(|best| best.epoch == last.epoch) {
-            true => program.completes_epoch.is_some(),
+            true => completes,
             false => is_exit && self.ranks_last,
         };
         if replaces {
-            let result = EpochResult { state: commit.output.state, ..last.clone() };
-            self.set_best(candidate(&result, spec, true), Some(result), spec);
+            let lacks = lacks && self.models.best_lacks;
+            self.set_best(candidate(&last, spec, true), Some(last), lacks, spec);
+        } else if completes && !lacks || program.has_previous_model.is_some() {
+            self.offer_model(last, spec);
         }
+        let peak = self.peak.filter(|_| program.has_final_best.is_some());
+        if let Some(result) =
+            peak.and_then(|peak| self.results.iter().find(|it| it.epoch == peak.epoch))
+        {
+            self.offer_model(with_files(result), spec);
+        }
+    }
+
+    /// The checkpoint of `result` has turned out to hold its model.
+    fn offer_model(&mut self, result: EpochResult, spec: &Spec) {
+        let new = candidate(&result, spec, true);
+        let new = new.filter(|new| self.is_outranked_by(*new, false, spec));
+        if new.is_some() && self.models.are_saved && !self.ranks_by_last(spec) {
+            self.set_best(new, Some(result), false, spec);
+        }
+    }
+
+    /// Some trial of the study saves models, so this one ranks after those as long as it has none.
+    pub(crate) fn expect_model(&mut self) {
+        self.models.are_expected = true;
+        self.best.iter_mut().for_each(|best| best.is_provisional |= self.models.best_lacks);
+    }
+
+    /// Whether the checkpoint of an epoch has a model of that epoch, as far as is known.
+    pub(crate) fn has_model_at(&self, epoch: Epoch) -> bool {
+        !self.models.lacking.contains(&epoch)
     }
 
     /// The trial has completed: its value is final.
     pub(crate) fn rank_completed(&mut self, spec: &Spec) {
         if let Some(result) = self.returned_result(spec) {
-            self.set_best(candidate(&result, spec, true), Some(result), spec);
+            self.set_best(candidate(&result, spec, true), Some(result), false, spec);
         }
         if let Some(best) = &mut self.best {
-            best.is_provisional = false;
+            best.is_provisional = self.models.are_expected && self.models.best_lacks;
         }
     }
 
@@ -115,8 +187,17 @@ impl Trial {
         Some(result)
     }
 
-    fn set_best(&mut self, best: Option<Best>, result: Option<EpochResult>, spec: &Spec) {
-        (self.best, self.best_override) = (best, result);
+    fn set_best(
+        &mut self,
+        best: Option<Best>,
+        result: Option<EpochResult>,
+        lacks_model: bool,
+        spec: &Spec,
+    ) {
+        (self.best, self.best_override, self.models.best_lacks) = (best, result, lacks_model);
+        if self.models.are_expected {
+            self.expect_model();
+        }
         // A repeat may stand for the winner whatever its value is.
         let may_be_needed = spec.keep.is_some() || self.repeat_of().is_some();
         self.kept_best = self.newest().copied().filter(|_| best.is_some() && may_be_needed);

@@ -240,8 +240,28 @@ fn outlook(study: &Study, trial: &Trial, epoch: u32) -> f64 {
     study.cost_at(trial, epoch) - if gain.is_finite() { GAIN_FACTOR * gain } else { 0.0 }
 }
 
-/// The trial that would win if the study ended now, and every trial counted with what it has reported.
+/// The trial that must train to its end: the one with the best report, and after it the one with the best model.
 pub(super) fn leader(study: &Study, view: &View) -> Option<TrialId> {
+    let reported = best_reported(study, view)?;
+    let is_last = study.creation.spec.ranking == Some(RankedBy::Last);
+    if is_last || !study.saves_models || view.trials[reported.0 as usize].state != State::Finished {
+        return Some(reported);
+    }
+    let cost = |(trial, seen): (&Trial, &Seen)| match seen.state {
+        State::Failed | State::Out => f64::INFINITY,
+        State::Finished => study.final_cost(trial),
+        _ => (1..=seen.epoch)
+            .filter(|epoch| trial.has_model_at(Epoch(*epoch)))
+            .map(|epoch| study.cost_at(trial, epoch))
+            .fold(f64::INFINITY, f64::min),
+    };
+    let costs =
+        study.trials.iter().zip(&view.trials).map(|it| (cost(it), it.0.id != reported, it.0.id));
+    costs.min_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1))).map(|(.., trial)| trial)
+}
+
+/// The trial that would win if the study ended now, and every trial counted with what it has reported.
+fn best_reported(study: &Study, view: &View) -> Option<TrialId> {
     let is_last = study.creation.spec.ranking == Some(RankedBy::Last);
     let cost = |(trial, seen): (&Trial, &Seen)| match seen.state {
         State::Failed | State::Out => f64::INFINITY,
