@@ -30,7 +30,7 @@ from wallaby import _hooks, dynamic, models, programs, source  # noqa: E402
 from wallaby._host import fork_safety  # noqa: E402
 from wallaby._host.open_writers import OpenWriters  # noqa: E402
 from wallaby._models import determinism, generators, inherit  # noqa: E402
-from wallaby._trial import hopping_function, shared_state, units  # noqa: E402
+from wallaby._trial import hopping_function, shared_state, units, view  # noqa: E402
 from wallaby._trial.units import StateLost  # noqa: E402, F401
 from wallaby._trial.wire import Wire  # noqa: E402
 
@@ -201,10 +201,8 @@ def _own_read_offsets():
 
 def enter_trial():
     """Enters the trial's private working directory, if it has one, and installs its hooks."""
-    if scratch := os.environ.pop("WALLABY_OVERLAY", None):
-        importlib.import_module("wallaby._trial.overlay").mount(scratch)
-    if directory := os.environ.pop("WALLABY_CHDIR", None):
-        os.chdir(directory)
+    if "WALLABY_ENTER" in os.environ:
+        view.enter(os.environ.pop("WALLABY_ENTER"))
     _hooks.install()
 
 

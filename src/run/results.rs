@@ -133,12 +133,17 @@ pub(crate) fn write_best(
     }
     // Other models have no files.
     if let Ok(archive) = Archive::open(blobs.reader(&checkpoint, 0)?.0, Moment::Report) {
+        let archive = archive.merged();
         let known = (last == Some(checkpoint)).then(|| archive.files.clone());
         program_files::write_files(archive, &files)?;
         if let Some(last) = last
             && let Ok(archive) = Archive::open(blobs.reader(&last, 0)?.0, Moment::End)
         {
-            program_files::write_files_beside(archive, &at_end, (&files, known.as_deref()))?;
+            program_files::write_files_beside(
+                archive.merged(),
+                &at_end,
+                (&files, known.as_deref()),
+            )?;
         }
     }
     let code = folder.join(CODE);

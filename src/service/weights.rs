@@ -59,9 +59,11 @@ impl Weights {
     /// The files that a command or function had saved at its best epoch, or at its end.
     pub(crate) fn files(&self, is_last: bool) -> Result<Archive<&File>, Error> {
         (&self.checkpoint).rewind().map_err(unusable)?;
-        Archive::open(&self.checkpoint, if is_last { Moment::End } else { Moment::Report }).map_err(
-            |_| Error::Usage("--files is for commands and functions; use --out".to_owned()),
-        )
+        Archive::open(&self.checkpoint, if is_last { Moment::End } else { Moment::Report })
+            .map(Archive::merged)
+            .map_err(|_| {
+                Error::Usage("--files is for commands and functions; use --out".to_owned())
+            })
     }
 
     /// The model file, or else the saved file at `path`.

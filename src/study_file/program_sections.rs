@@ -118,7 +118,7 @@ pub(super) fn check(
         keeps_slots,
         companions,
         function_hops: function_hops.then_some(true),
-        private_directory: private_directory.filter(|is_private| *is_private),
+        private_directory,
         ..ProgramSpec::default()
     };
     setting.map(|_| ProgramSections { kind, spec, rules: Rules { include, exclude }, snapshot })

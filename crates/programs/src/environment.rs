@@ -221,6 +221,24 @@ pub(crate) fn of_imports(hosting: &Hosting, lease: &Lease) -> Variables {
         .collect()
 }
 
+/// Gives a process a temporary folder that is removed with it. That links to what the usual one holds, since a job
+/// may have staged its data there.
+pub(crate) fn own_temporary_folder(hosting: &Hosting, workspace: &Workspace) -> Variables {
+    let (usual, own) = (env::temp_dir(), workspace.home());
+    if hosting.variables.0.contains_key("TMPDIR") {
+        return Variables::new();
+    }
+    for entry in std::fs::read_dir(&usual).into_iter().flatten().flatten() {
+        if !workspace.path().starts_with(entry.path()) {
+            let _ = std::os::unix::fs::symlink(entry.path(), own.join(entry.file_name()));
+        }
+    }
+    // Otherwise each trial would repeat `torch.compile`.
+    let compiled = usual.join(format!("torchinductor_{}", env::var("USER").unwrap_or_default()));
+    let cache = Some(("TORCHINDUCTOR_CACHE_DIR", compiled)).filter(|it| !is_set(hosting, it.0));
+    cache.into_iter().chain([("TMPDIR", own)]).map(|(name, it)| (name.into(), it.into())).collect()
+}
+
 fn is_set(hosting: &Hosting, name: &str) -> bool {
     env::var_os(name).is_some() || hosting.variables.0.contains_key(name)
 }

@@ -66,10 +66,9 @@ pub(crate) fn start_python(
         Process::spawn(&arguments, job, workspace, threads, variables)
     };
     let caller = caller(hosting);
-    // Imports may count or initialise the GPUs, so they must see the trial's own. They may also
-    // write files, or open them for later.
+    // Imports may count or initialise the GPUs, so they must see the trial's own.
     let has_gpus = machine.capacity().gpus > 0 && hopping.is_none();
-    if caller.is_none() && (has_gpus || workspace.private.is_some()) {
+    if caller.is_none() && has_gpus {
         return spawn(workspace, variables);
     }
     let key = (hosting.study(), code.to_owned(), job.folder()?.display().to_string());

@@ -1,7 +1,8 @@
 //! The inputs of a unit of a user's program.
 
 use crate::executor::CheckpointStream;
-use crate::project::Project;
+use crate::project::sources::Sources;
+use crate::project::{Project, Rules};
 use crate::{Error, Machine};
 use serde_json::Value as Json;
 use std::path::PathBuf;
@@ -52,6 +53,8 @@ pub struct Hosting {
     pub direction: Option<Direction>,
     /// The names of the searched hyperparameters, including those that are inactive in this trial.
     pub parameters: Vec<String>,
+    /// Those of them that have only one value.
+    pub constants: Vec<String>,
     /// Where output is appended.
     pub log: Option<PathBuf>,
     /// The node's slots; 0 if unknown.
@@ -96,7 +99,7 @@ pub struct Hosting {
     pub scratch: Option<PathBuf>,
     /// The start of the path of each trial's folder; default: a temporary folder.
     pub folders: Option<PathBuf>,
-    /// A file in the run folder that identifies what its trials have written elsewhere.
+    /// A file in the run folder that lists what its trials have added to the project.
     pub outputs: Option<PathBuf>,
     /// No policy ends a trial at a report.
     pub never_prunes: bool,
@@ -122,6 +125,7 @@ impl Hosting {
         metrics: Vec::new(),
         direction: None,
         parameters: Vec::new(),
+        constants: Vec::new(),
         log: None,
         slots: 0,
         rows: None,
@@ -177,7 +181,7 @@ impl Hosting {
     }
 
     pub(crate) fn has_private_directory(&self) -> bool {
-        self.spec.as_ref().is_some_and(|spec| spec.private_directory == Some(true))
+        self.spec.as_ref().is_some_and(|spec| spec.private_directory != Some(false))
     }
 
     pub(crate) fn request(&self) -> Request {
@@ -235,6 +239,16 @@ impl Job<'_> {
             Some(project) => project.folder(self.hosting.user),
             None => Ok(self.text(crate::FOLDER).into()),
         }
+    }
+
+    /// Whether the text of the command, or of a source file, passes `test`.
+    pub(crate) fn mentions(&self, test: impl Fn(&str) -> bool) -> bool {
+        let code = [ProgramKind::Command, ProgramKind::Function].map(|kind| self.code(kind));
+        let Ok(folder) = self.folder() else { return true };
+        code.into_iter().any(&test)
+            || Sources::find(&folder, &code, &Rules::default()).paths().any(|path| {
+                std::fs::read_to_string(folder.join(path)).is_ok_and(|text| test(&text))
+            })
     }
 
     pub(crate) fn resumes(&self) -> bool {

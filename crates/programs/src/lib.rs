@@ -24,7 +24,6 @@ mod process;
 pub mod project;
 mod reads;
 mod reports;
-mod shared_files;
 pub mod template;
 pub mod trial;
 mod visit;

@@ -6,7 +6,7 @@ mod suspended;
 
 use crate::fork_server::ForkServer;
 use crate::gpu_health::{GpuHealth, Verdict};
-use crate::shared_files::WatchedDirectories;
+use crate::private_directory::SharedProject;
 use crate::trial::TrialProcess;
 use crate::worker::Worker;
 use crate::{Error, Hosting, Job, locked};
@@ -43,9 +43,6 @@ const RANKS_IDLE: Duration = Duration::from_secs(240);
 /// The study, the code and its folder: processes with the same key are interchangeable.
 pub(crate) type CodeKey = (u64, String, String);
 
-/// The study and its working directory.
-pub(crate) type DirectoryKey = (u64, PathBuf);
-
 /// A node's resources for users' programs, and its idle processes.
 #[derive(Debug)]
 pub struct Machine {
@@ -61,9 +58,8 @@ pub struct Machine {
     suspended: Suspended,
     pub(crate) workers: Mutex<Vec<(Instant, CodeKey, Worker)>>,
     pub(crate) fork_servers: Mutex<BTreeMap<ImportKey, Arc<ForkServer>>>,
-    pub(crate) watched: WatchedDirectories,
-    /// Whether an overlay can be mounted there.
-    pub(crate) overlays: Mutex<BTreeMap<DirectoryKey, bool>>,
+    /// By study and working directory.
+    pub(crate) projects: Mutex<BTreeMap<(u64, PathBuf), Arc<SharedProject>>>,
 }
 
 #[derive(Debug, Default)]
@@ -140,8 +136,7 @@ impl Machine {
             without_last_save: Mutex::default(),
             workers: Mutex::default(),
             fork_servers: Mutex::default(),
-            watched: WatchedDirectories::default(),
-            overlays: Mutex::default(),
+            projects: Mutex::default(),
         });
         let weak = Arc::downgrade(&machine);
         std::thread::spawn(move || reap_idle(&weak));
@@ -414,7 +409,6 @@ fn reap_idle(machine: &Weak<Machine>) {
             std::thread::spawn(move || drop(parked));
         }
         machine.reclaim(false);
-        machine.watched.forget_idle(WORKER_IDLE_MIN);
     }
 }
 

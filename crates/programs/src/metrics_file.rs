@@ -5,7 +5,7 @@ mod events;
 mod json;
 mod rows;
 
-use crate::listing::list;
+use crate::private_directory::PREFIX;
 use crate::workspace::{Workspace, open_no_follow};
 use crate::{Error, Job, is_inside};
 use glob::Pattern;
@@ -97,12 +97,13 @@ impl MetricsFile {
     ) -> Option<Self> {
         let hosting = job.hosting;
         let path = hosting.spec.as_ref()?.metrics_file.as_ref()?;
-        let directory = workspace.private.as_ref().map_or(directory.to_owned(), |it| it.written());
+        let view =
+            workspace.private.as_ref().map_or(directory.to_owned(), |it| it.files.root.clone());
         let mut file = Self {
             pattern: path.trim_start_matches(FOLDER).replace(TRIAL, &hosting.trial.to_string()),
             roots: [workspace.files()]
                 .into_iter()
-                .chain((!path.starts_with(FOLDER)).then_some(directory))
+                .chain((!path.starts_with(FOLDER)).then_some(view))
                 .collect(),
             is_shared: hosting.slots > 1 && workspace.private.is_none() && !path.contains(TRIAL),
             is_resumed: resumed.is_some(),
@@ -120,9 +121,17 @@ impl MetricsFile {
             next_read: Instant::now(),
             lags: false,
         };
-        for path in file.paths() {
+        // An overlay copies a file of the project, with its rows, once the trial appends to it.
+        let originals =
+            file.roots.get(1).filter(|it| *it != directory).into_iter().flat_map(|view| {
+                let in_view = |it: PathBuf| Some((view.join(it.strip_prefix(directory).ok()?), it));
+                file.paths_in(directory).into_iter().filter_map(in_view).collect::<Vec<_>>()
+            });
+        let all: Vec<_> =
+            originals.chain(file.paths().into_iter().map(|it| (it.clone(), it))).collect();
+        for (path, source) in all {
             // Restored files get their owner later. These rows are only compared, unless they are the trial's own.
-            let Some((opened, stamp)) = open(&path, None) else { continue };
+            let Some((opened, stamp)) = open(&source, None) else { continue };
             let rows = Rows::read(&path, opened, &file.required, true)
                 .map(|it| it.complete)
                 .unwrap_or_default();
@@ -130,17 +139,15 @@ impl MetricsFile {
         }
         if let Some(before) = resumed.filter(|_| job.resumes_latest() && hosting.epochs != Some(1))
         {
-            file.catch_up(before);
+            file.catch_up(workspace, before);
         }
         Some(file)
     }
 
-    fn catch_up(&mut self, before: &Header) {
+    fn catch_up(&mut self, workspace: &Workspace, before: &Header) {
         let mut last = position(&before.pending).or(position(&before.metrics));
-        let own = list(&self.roots[0])
-            .0
-            .into_keys()
-            .filter_map(|path| self.files.get(&self.roots[0].join(path)));
+        let own = workspace.list().0.into_keys();
+        let own = own.filter_map(|name| self.files.get(&workspace.locate(&name)));
         for row in own.flat_map(|file| &file.rows) {
             if position(row) > last {
                 last = position(row);
@@ -156,24 +163,18 @@ impl MetricsFile {
     }
 
     fn paths(&self) -> Vec<PathBuf> {
-        let mut all = Vec::new();
-        for root in &self.roots {
-            let pattern = format!("{}/{}", Pattern::escape(&root.to_string_lossy()), self.pattern);
-            // A run folder in the project has the files of all trials.
-            let is_in_run = |path: &PathBuf| {
-                path.ancestors()
-                    .take_while(|it| it != root)
-                    .any(|it| it.join("run.json").exists() && it.join("blobs").exists())
-            };
-            all.extend(
-                glob::glob(&pattern)
-                    .into_iter()
-                    .flatten()
-                    .flatten()
-                    .filter(|path| !is_in_run(path)),
-            );
-        }
-        all
+        self.roots.iter().flat_map(|root| self.paths_in(root)).collect()
+    }
+
+    fn paths_in(&self, root: &Path) -> Vec<PathBuf> {
+        let pattern = format!("{}/{}", Pattern::escape(&root.to_string_lossy()), self.pattern);
+        // A run folder in the project has the files of all trials.
+        let is_in_run = |path: &PathBuf| {
+            path.ancestors()
+                .take_while(|it| *it != root)
+                .any(|it| it.join("run.json").exists() && it.join("blobs").exists())
+        };
+        glob::glob(&pattern).into_iter().flatten().flatten().filter(|it| !is_in_run(it)).collect()
     }
 
     fn name(&self, path: &Path) -> String {
@@ -315,8 +316,8 @@ impl MetricsFile {
 
     fn check_source(&mut self, path: &Path) -> Result<(), String> {
         if self.is_shared && !path.starts_with(&self.roots[0]) {
-            return Err("concurrent trials share this file; write it to $WALLABY_FOLDER or to a path with {trial}, or set \
-                code.working_directory = \"private\"".to_owned());
+            return Err("concurrent trials share this file; write it to $WALLABY_FOLDER or to a path with {trial}, or remove \
+                code.working_directory = \"shared\"".to_owned());
         }
         // A TensorBoard run is all event files of a folder.
         let source =
@@ -345,16 +346,9 @@ impl MetricsFile {
     }
 }
 
-/// Advice for a program that has reported no metric, but has written it to a file. `written` are its
-/// files in the working directory: each relative, and absolute.
-pub(crate) fn suggestion(
-    job: &Job<'_>,
-    workspace: &Workspace,
-    written: &[(String, PathBuf)],
-) -> Option<String> {
+/// Advice for a program that has reported no metric, but has written it to a file.
+pub(crate) fn suggestion(job: &Job<'_>, workspace: &Workspace) -> Option<String> {
     let hosting = job.hosting;
-    let folder = workspace.files();
-    let own = list(&folder).0.into_keys().map(|name| (name.clone(), folder.join(name)));
     let trial = hosting.trial.to_string();
     let general = |name: &str| {
         name.split('/')
@@ -362,7 +356,10 @@ pub(crate) fn suggestion(
             .collect::<Vec<_>>()
             .join("/")
     };
-    let all = own.chain(written.iter().map(|(name, path)| (general(name), path.clone())));
+    let all = workspace.list().0.into_keys().map(|name| {
+        let in_project = name.strip_prefix(PREFIX).and_then(|it| it.strip_prefix('/'));
+        (in_project.map_or_else(|| name.clone(), general), workspace.locate(&name))
+    });
     let has_metric = |path: &Path| {
         let rows = open(path, hosting.user)
             .and_then(|(file, _)| Rows::read(path, file, &hosting.metrics, true).ok());

@@ -1,122 +1,234 @@
-//! `code.working_directory = "private"`: a trial reads the project, and its writes stay in its
-//! workspace. That is an overlay mount where the system allows one, and otherwise a [`mirror`].
+//! A trial's private view of the project: it reads the project, and what it writes there is its own. The view
+//! is an [`overlay`] mount where the system allows one, and otherwise a [`mirror`].
+//!
+//! The trial's [own files](OwnFiles) are a part of its checkpoints. Only [`data_sets`] and [`outputs`] reach the
+//! project itself.
 
+mod data_sets;
 mod mirror;
+mod outputs;
+#[cfg_attr(not(target_os = "linux"), path = "private_directory/no_overlay.rs")]
+mod overlay;
+mod own_files;
+
+pub(crate) use own_files::{OwnFiles, PREFIX, locate, root};
 
 use crate::environment::Variables;
+use crate::process::account;
 use crate::workspace::Workspace;
-use crate::{Error, Job, interrupted, locked, package};
-use std::ffi::OsString;
+use crate::{Error, Hosting, Job, interrupted, locked};
+use data_sets::{DataSets, Setup};
+use outputs::Outputs;
+use overlay::Overlay;
+use std::collections::BTreeSet;
+use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{SystemTime, UNIX_EPOCH};
+use wallaby_contract::folder::Listing;
 
-/// Mounts the overlay, then runs a command. Forks import it instead.
-const OVERLAY_SCRIPT: &str = include_str!("../../../python/wallaby/_trial/overlay.py");
+/// The default store of MLflow 3.7 and later.
+const MLFLOW_DATABASE: &str = "mlflow.db";
+
+/// What the trials of a study on one node know about their project.
+#[derive(Debug)]
+pub(crate) struct SharedProject {
+    path: PathBuf,
+    first_used: SystemTime,
+    /// That depends on the kernel, its policies and both file systems, so it is tried once.
+    can_overlay: OnceLock<bool>,
+    uses_mlflow: bool,
+    outputs: Mutex<Outputs>,
+    data_sets: DataSets,
+}
+
+impl SharedProject {
+    fn of(job: &Job<'_>, path: &Path) -> Arc<Self> {
+        let new = || Self {
+            path: path.to_owned(),
+            first_used: SystemTime::now(),
+            can_overlay: OnceLock::new(),
+            uses_mlflow: job.mentions(|text| text.contains("mlflow")),
+            outputs: Mutex::new(Outputs::load(job)),
+            data_sets: DataSets::default(),
+        };
+        let mut all = locked(&job.hosting.machine().projects);
+        let key = (job.hosting.study(), path.to_owned());
+        Arc::clone(all.entry(key).or_insert_with(|| Arc::new(new())))
+    }
+
+    /// The entries at the top of the project that all trials write to directly: trackers' stores, environments,
+    /// and the settings and caches in a home directory.
+    fn shared_entries(&self) -> BTreeSet<String> {
+        let is_home = std::env::home_dir().is_some_and(|home| home == self.path);
+        let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
+        let folders = entries.filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()));
+        let is_shared = |name: &String| {
+            let has = |marker| self.path.join(name).join(marker).exists();
+            outputs::TRACKERS.contains(&name.as_str())
+                || name == ".git"
+                || is_home && name.starts_with('.')
+                || has("pyvenv.cfg")
+                || has("conda-meta")
+        };
+        let names = folders.filter_map(|it| it.file_name().into_string().ok());
+        let has_database = self.uses_mlflow || self.path.join(MLFLOW_DATABASE).exists();
+        names.filter(is_shared).chain(has_database.then(|| MLFLOW_DATABASE.to_owned())).collect()
+    }
+}
+
+/// What a view is made of. All paths but the first two are relative to the project.
+struct Plan<'a> {
+    project: &'a Path,
+    /// The folder that has the view's [`root`].
+    view: &'a Path,
+    shared: BTreeSet<String>,
+    /// The outputs of earlier processes.
+    hidden: BTreeSet<String>,
+}
 
 #[derive(Debug)]
-pub(crate) enum PrivateDirectory {
-    /// The project keeps its path, and the changes to it are in `scratch`.
-    Overlay {
-        scratch: PathBuf,
-    },
-    Mirror {
-        project: PathBuf,
-        path: PathBuf,
-    },
+enum Kind {
+    Overlay(Overlay),
+    /// With the project's files that are too large to copy, as they were at the start.
+    Mirror(Listing),
+}
+
+#[derive(Debug)]
+pub(crate) struct PrivateDirectory {
+    project: Arc<SharedProject>,
+    kind: Kind,
+    pub(crate) files: OwnFiles,
+    /// The number of the trial, unless its outputs stay with it.
+    publishes: Option<u32>,
+    /// Until the first report.
+    setup: Option<Setup>,
+    /// The process whose mount namespace a fork enters.
+    holder: Option<Child>,
 }
 
 impl PrivateDirectory {
-    /// Also returns a warning if some of the project's files are not protected.
+    /// The view starts with the files that were restored or left in the workspace. Unless it `is_fresh`, those are
+    /// no evidence of what the program sets up.
     pub(crate) fn new(
         job: &Job<'_>,
-        project: &Path,
+        path: &Path,
         workspace: &Workspace,
-    ) -> Result<(Self, Option<String>), Error> {
-        let scratch = workspace.made().canonicalize().map_err(interrupted)?;
-        if can_overlay(job, project)? {
-            return Ok((Self::Overlay { scratch }, None));
-        }
-        let mirror = mirror::create(project, &scratch).map_err(|error| {
-            interrupted(format!("cannot create a private working directory: {error}"))
-        })?;
-        let warning = mirror.first_link.map(|link| {
-            format!(
-                "this system allows no overlay mount here, so private working directories link to what is \
-                 too large to copy, such as {}; only Python's file functions and `torch.save` are kept \
-                 from writing through those links",
-                link.display()
-            )
-        });
-        Ok((Self::Mirror { project: project.to_owned(), path: mirror.path }, warning))
-    }
-
-    pub(crate) fn is_overlay(&self) -> bool {
-        matches!(self, Self::Overlay { .. })
-    }
-
-    /// Where a new process starts, if not in the project.
-    pub(crate) fn path(&self) -> Option<&Path> {
-        if let Self::Mirror { path, .. } = self { Some(path) } else { None }
-    }
-
-    /// Where the files that the trial writes are, seen from outside.
-    pub(crate) fn written(&self) -> PathBuf {
-        match self {
-            Self::Overlay { scratch } => scratch.join("upper"),
-            Self::Mirror { path, .. } => path.clone(),
-        }
-    }
-
-    /// What comes before the command of a new process.
-    pub(crate) fn launcher(&self, job: &Job<'_>) -> Vec<OsString> {
-        if let Self::Overlay { scratch } = self { launcher(job, scratch) } else { Vec::new() }
-    }
-
-    /// A fork enters the directory by itself.
-    pub(crate) fn variables(&self, is_fork: bool) -> Variables {
-        let all = match self {
-            Self::Overlay { scratch } => vec![("WALLABY_OVERLAY", scratch, is_fork)],
-            Self::Mirror { project, path } => vec![
-                ("WALLABY_MIRROR", path, true),
-                ("WALLABY_MIRRORED", project, true),
-                ("PWD", path, true),
-                ("WALLABY_CHDIR", path, is_fork),
-            ],
+        is_fresh: bool,
+    ) -> Result<Self, Error> {
+        let project = SharedProject::of(job, path);
+        project.data_sets.await_verdict(job)?;
+        let (view, hosting) = (workspace.view(), job.hosting);
+        let (shared, hidden) = {
+            let outputs = locked(&project.outputs);
+            (project.shared_entries(), outputs.published.clone())
         };
-        let used = all.into_iter().filter(|(.., is_used)| *is_used);
-        used.map(|(name, path, _)| (name.into(), path.into())).collect()
+        let plan = Plan { project: path, view: &view, shared, hidden };
+        let create = || {
+            let mut files = OwnFiles::take_over(&view, path)?;
+            let can_overlay = || overlay::is_possible(path, workspace, hosting);
+            let kind = if *project.can_overlay.get_or_init(can_overlay) {
+                Kind::Overlay(Overlay::prepare(&plan, workspace, hosting)?)
+            } else {
+                files.seen_at.clone_from(&files.root);
+                Kind::Mirror(mirror::create(&plan, &mut files.inherited)?)
+            };
+            files.write().map(|()| (files, kind))
+        };
+        let (files, kind) = create().map_err(|error| {
+            interrupted(format!("cannot create a private view of {}: {error}", path.display()))
+        })?;
+        let journal = workspace.append_file("fetched")?.1;
+        let setup = is_fresh.then(|| Setup::begin(&project, journal));
+        let publishes = (!hosting.is_foreign).then_some(hosting.trial);
+        Ok(Self { project, kind, files, publishes, setup, holder: None })
+    }
+
+    /// Makes a new process start in the view. Call it after the command has got its user.
+    pub(crate) fn enter(&self, command: &mut Command) {
+        command.current_dir(&self.files.seen_at).envs(self.variables());
+        if let Kind::Overlay(overlay) = &self.kind {
+            overlay.mount_in(command);
+        }
+    }
+
+    /// The variables with which a fork enters the view by itself.
+    pub(crate) fn admit_fork(&mut self, hosting: &Hosting) -> Result<Variables, Error> {
+        let mut variables = self.variables();
+        let mut namespaces = String::new();
+        if matches!(self.kind, Kind::Overlay(_)) {
+            let mut command = Command::new("cat");
+            command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+            account::run_as(command.process_group(0), hosting);
+            self.enter(&mut command);
+            let holder = self.holder.insert(command.spawn().map_err(interrupted)?);
+            namespaces = format!("/proc/{}/ns", holder.id());
+        }
+        variables.insert("WALLABY_ENTER".into(), namespaces.into());
+        Ok(variables)
+    }
+
+    /// What `wallaby/_hooks/view.py` reads.
+    fn variables(&self) -> Variables {
+        let mut all =
+            Variables::from([("WALLABY_PROJECT".into(), self.project.path.clone().into())]);
+        all.extend(
+            self.setup.iter().map(|it| ("WALLABY_FETCHED".into(), it.journal.clone().into())),
+        );
+        if matches!(self.kind, Kind::Mirror(_)) {
+            let since = self.project.first_used.duration_since(UNIX_EPOCH).unwrap_or_default();
+            all.insert("WALLABY_MIRROR_SINCE".into(), since.as_secs_f64().to_string().into());
+            for name in ["WALLABY_MIRROR", "PWD"] {
+                all.insert(name.into(), self.files.root.clone().into());
+            }
+        }
+        all
+    }
+
+    /// Whether the next [`Self::settle`] after a report looks for data sets.
+    pub(crate) fn is_setting_up(&self) -> bool {
+        self.setup.is_some()
+    }
+
+    /// Call it before each capture. `open` is set if this follows the first report, and has the files that are
+    /// open for writing.
+    ///
+    /// # Errors
+    /// The trial's writes have not stayed private.
+    pub(crate) fn settle(
+        &mut self,
+        job: &Job<'_>,
+        open: Option<&BTreeSet<String>>,
+    ) -> Result<(), Error> {
+        if let Some((open, setup)) = open.and_then(|it| Some((it, self.setup.take()?))) {
+            setup.share(job, &mut self.files, open);
+        }
+        if self.publishes.is_some() {
+            locked(&self.project.outputs).publish(&self.files, None);
+        }
+        let Kind::Mirror(linked) = &self.kind else { return Ok(()) };
+        mirror::changed_link(&self.project.path, linked).map_or(Ok(()), |path| {
+            Err(Error::Misread(format!(
+                "{path} changed while the trial ran, and all trials share it: this system allows no overlay \
+                 mount, and the file is too large to copy; move it out of the project, or save in $WALLABY_FOLDER"
+            )))
+        })
     }
 }
 
-fn launcher(job: &Job<'_>, scratch: &Path) -> Vec<OsString> {
-    let python = package::interpreter(job.hosting);
-    vec![python, "-I".into(), "-S".into(), "-c".into(), OVERLAY_SCRIPT.into(), scratch.into()]
-}
-
-/// Tries it once per study: it depends on the kernel, its policies, both file systems, and Python.
-fn can_overlay(job: &Job<'_>, project: &Path) -> Result<bool, Error> {
-    if cfg!(not(target_os = "linux")) {
-        return Ok(false);
+impl Drop for PrivateDirectory {
+    fn drop(&mut self) {
+        if let Some(trial) = self.publishes {
+            locked(&self.project.outputs).publish(&self.files, Some(trial));
+            if matches!(self.kind, Kind::Mirror(_)) {
+                mirror::publish_parents(&self.files.root, &self.project.path);
+            }
+        }
+        if let Some(mut holder) = self.holder.take() {
+            // Waiting closes its input. Unmounting takes the kernel a while.
+            std::thread::spawn(move || holder.wait());
+        }
     }
-    let hosting = job.hosting;
-    let mut known = locked(&hosting.machine().overlays);
-    let key = (hosting.study(), project.to_owned());
-    if let Some(works) = known.get(&key) {
-        return Ok(*works);
-    }
-    let workspace = Workspace::new(hosting)?;
-    workspace.grant_access()?;
-    let launcher = launcher(job, &workspace.made());
-    let mut probe = Command::new(&launcher[0]);
-    probe.args(&launcher[1..]).args(["sh", "-c", ":"]).current_dir(project);
-    probe.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    if let Some(user) = hosting.user {
-        probe.uid(user).gid(user);
-    }
-    // The trial's own writes would appear in the project.
-    let is_nested = workspace.path().canonicalize().is_ok_and(|path| path.starts_with(project));
-    let works = !is_nested && probe.status().is_ok_and(|status| status.success());
-    known.insert(key, works);
-    Ok(works)
 }

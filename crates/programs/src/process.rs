@@ -1,7 +1,7 @@
 //! A user's process and all its descendants. Dropping it terminates them; a watchdog kills them if
 //! Wallaby itself is killed. It is polled by the thread that runs its unit.
 
-mod account;
+pub(crate) mod account;
 mod cause;
 mod log;
 mod output;
@@ -25,6 +25,7 @@ use std::io::ErrorKind;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -84,25 +85,17 @@ impl Process {
         variables: Variables,
     ) -> Result<Self, Error> {
         let hosting = job.hosting;
-        let private = workspace.private.as_ref();
-        let folder = match private.and_then(|private| private.path()) {
-            Some(path) => path.to_owned(),
-            None => job.folder()?,
-        };
-        let launcher = private.map(|private| private.launcher(job)).unwrap_or_default();
-        let arguments = [&launcher, arguments].concat();
+        let folder = job.folder()?;
         let (output, [stdout, stderr]) = ProcessOutput::new().map_err(interrupted)?;
         let mut command = Command::new(&arguments[0]);
         command.args(&arguments[1..]).current_dir(&folder).process_group(0);
         command.env_clear().envs(environment::base(hosting, &workspace, threads)).envs(variables);
-        command.envs(private.into_iter().flat_map(|private| private.variables(false)));
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
         package::write(workspace.path()).map_err(interrupted)?;
         workspace.grant_access()?;
         workspace.stamp_restored();
-        if let Some(user) = hosting.user {
-            account::run_as(&mut command, user, hosting.groups.clone());
-        }
+        account::run_as(&mut command, hosting);
+        workspace.private.iter().for_each(|it| it.enter(&mut command));
         let watchdog = Watchdog::start(&workspace, &output);
         let child = command.spawn().map_err(|error| {
             interrupted(format!(
@@ -117,11 +110,13 @@ impl Process {
     pub(crate) fn fork(
         server: Arc<ForkServer>,
         job: &Job<'_>,
-        workspace: Workspace,
+        mut workspace: Workspace,
         mut variables: Variables,
     ) -> Result<Self, Error> {
-        variables.extend(workspace.private.iter().flat_map(|private| private.variables(true)));
         workspace.grant_access()?;
+        if let Some(private) = &mut workspace.private {
+            variables.extend(private.admit_fork(job.hosting)?);
+        }
         workspace.stamp_restored();
         let (output, writers) = ProcessOutput::new().map_err(interrupted)?;
         let watchdog = Watchdog::start(&workspace, &output);
@@ -166,10 +161,6 @@ impl Process {
             stall: job.hosting.stall.unwrap_or(Duration::MAX),
             spin: SpinDetector::new(job.hosting.stall),
         }
-    }
-
-    pub(crate) fn id(&self) -> u32 {
-        self.tree.root
     }
 
     /// Whether it has done nothing but spin in a wait for `budget.stall`.
@@ -331,12 +322,16 @@ impl Process {
             || members.iter().copied().any(is_rank)
     }
 
-    /// The files in its folder that are open for writing, and with `mapped` also those that are mapped.
+    /// Its files that are open for writing, and with `mapped` also those that are mapped.
     pub(crate) fn open_files(&mut self, mapped: bool) -> BTreeSet<String> {
         let Ok(root) = self.workspace.files().canonicalize() else { return BTreeSet::new() };
         let mapped = if mapped { self.tree.mapped_files() } else { Vec::new() };
         let all = self.tree.written_files().chain(mapped);
-        all.filter_map(|path| Some(path.strip_prefix(&root).ok()?.to_str()?.to_owned())).collect()
+        let name = |path: PathBuf| match path.strip_prefix(&root) {
+            Ok(name) => name.to_str().map(str::to_owned),
+            Err(_) => self.workspace.private.as_ref()?.files.name_of(&path),
+        };
+        all.filter_map(name).collect()
     }
 
     /// Whether it or one of its descendants still runs.

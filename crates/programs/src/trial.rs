@@ -22,7 +22,6 @@ use crate::machine::Lease;
 use crate::process::Process;
 use crate::reads::WatchedSaves;
 use crate::reports::Reports;
-use crate::shared_files::TrialWrites;
 use crate::{Error, Hosting, Job, locked};
 use annotations::Annotator;
 use preemption::Preemption;
@@ -30,7 +29,9 @@ use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
-use wallaby_contract::folder::{Grace, Leftover, Listing, PrintHistory, SaveDetector, Scoring};
+use wallaby_contract::folder::{
+    Grace, Leftover, Listing, ModelSaves, PrintHistory, SaveDetector, Scoring,
+};
 use wallaby_contract::{Action, Contract, Event, Header, Unit};
 use wallaby_core::program::{Exit, ProgramOutput};
 use wallaby_core::workload::ProgramKind;
@@ -190,6 +191,7 @@ pub(crate) struct TrialProcess {
     /// Whether its code mentions the folder, once that is known.
     may_save: Option<bool>,
     scoring: Scoring,
+    models: ModelSaves,
     /// Set if it resumes from its latest save.
     detector: Option<SaveDetector>,
     preemption: Preemption,
@@ -207,7 +209,6 @@ pub(crate) struct TrialProcess {
     unusable_result: Option<String>,
     listener: UnixListener,
     blocked: Option<Sender>,
-    writes: TrialWrites,
     /// The rendezvous port of its ranks, and whether it has several, once that is known.
     ranks: (Option<u16>, Option<bool>),
     process: Process,
@@ -240,7 +241,6 @@ impl TrialProcess {
             return self.end_with(job, fault.into());
         }
         let followed = self.follow(job, storage);
-        let followed = self.note_shared_files(followed);
         let followed = followed.map_err(|error| self.excuse_conflict(job, error));
         let is_announced = |it: &Exit| !it.early || it.returned.is_some() || it.pruned.is_some();
         let is_expected = match followed.as_ref().map(|result| &result.output.exit) {
@@ -285,18 +285,6 @@ impl TrialProcess {
                 Action::Fail(fault) => return Err(self.explain(job, fault)),
             }
         }
-    }
-
-    /// A file that another trial has overwritten may be why this one has failed.
-    fn note_shared_files<T>(&mut self, followed: Result<T, Error>) -> Result<T, Error> {
-        let warnings = self.writes.take_warnings();
-        if let (Err(Error::Failed(reason)), Some(warning)) = (&followed, warnings.first()) {
-            return Err(Error::Failed(format!("{reason}; {warning}")));
-        }
-        for warning in warnings {
-            self.reports.warn(warning);
-        }
-        followed
     }
 
     /// The warnings that no unit has returned yet. They also go to the trial's log.

@@ -4,13 +4,13 @@
 //! module/   the package `wallaby`, unless the process is a fork
 //! given/    the checkpoint and the rows that the process reads
 //! files/    what a program keeps from epoch to epoch
-//! made/     the checkpoints and scores that a worker writes; a trial's private directory and records
+//! made/     the checkpoints and scores that a worker writes; a trial's records
 //! home/     whatever else it writes
 //! socket    its control socket
 //! ```
 //!
 //! A worker's `given` and `made` are in [`Hosting::scratch`]: the temporary folder may be in memory.
-//! The `files` of a trial are in its [`DurableFolder`].
+//! The `files` of a trial, and its view of the project, are in its [`DurableFolder`].
 //!
 //! A process that runs as another user may write only in `files`, `made` and `home`. Their contents
 //! are untrusted: no link is followed, and only regular files are read.
@@ -23,7 +23,8 @@ pub(crate) use durable::DurableFolder;
 pub use durable::{SET_ASIDE, sweep_folders};
 
 use crate::checkpoint::SavedFile;
-use crate::private_directory::PrivateDirectory;
+use crate::listing::list;
+use crate::private_directory::{self, PrivateDirectory};
 use crate::{Error, Hosting, interrupted};
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use std::cell::Cell;
@@ -33,6 +34,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::os::unix::net::UnixListener;
 use std::path::{Component, Path, PathBuf};
+use wallaby_contract::folder::Listing;
 use wallaby_core::ids::Digest;
 use wallaby_util::scratch::{Naming, ScratchFolder};
 
@@ -52,6 +54,8 @@ pub fn workspace_parent() -> PathBuf {
 /// The workspace of one process, removed on drop.
 #[derive(Debug)]
 pub(crate) struct Workspace {
+    /// The working directory of the process, unless that is the project itself. It is dropped before its files.
+    pub(crate) private: Option<PrivateDirectory>,
     folder: ScratchFolder,
     scratch: Option<ScratchFolder>,
     user: Option<u32>,
@@ -62,8 +66,6 @@ pub(crate) struct Workspace {
     pub(crate) durable: Option<DurableFolder>,
     /// An earlier process has left its files, which have their owner already.
     is_inherited: bool,
-    /// The working directory of the process, unless that is the project itself.
-    pub(crate) private: Option<PrivateDirectory>,
 }
 
 impl Workspace {
@@ -161,9 +163,22 @@ impl Workspace {
         self.join("home")
     }
 
-    /// Where a trial has its private directory.
-    pub(crate) fn made(&self) -> PathBuf {
-        self.join("made")
+    /// Where a trial has its [`PrivateDirectory`].
+    pub(crate) fn view(&self) -> PathBuf {
+        let own = || self.path().canonicalize().unwrap_or_else(|_| self.path().to_owned());
+        self.durable.as_ref().map_or_else(own, |it| it.path.clone()).join(durable::VIEW)
+    }
+
+    /// The files that are kept: those in [`Self::files`], and the trial's own in its view of the project.
+    pub(crate) fn list(&self) -> Listing {
+        let mut listing = list(&self.files);
+        self.private.iter().for_each(|it| it.files.add_to(&mut listing));
+        listing
+    }
+
+    /// Where one of those is.
+    pub(crate) fn locate(&self, name: &str) -> PathBuf {
+        private_directory::locate(&self.files, &self.view(), name)
     }
 
     /// An empty file that the process may append to, open for reading, with its path.
@@ -171,7 +186,7 @@ impl Workspace {
     /// # Errors
     /// There is no disk space.
     pub(crate) fn append_file(&self, name: &str) -> Result<(File, PathBuf), Error> {
-        let path = self.made().join(name);
+        let path = self.join("made").join(name);
         Ok((File::create_new(&path).map_err(interrupted)?, path))
     }
 
@@ -206,6 +221,10 @@ impl Workspace {
                     share(&self.files, Some(user), user)?;
                 }
             }
+            for folder in ["parents", "work"].map(|it| self.view().join(it)) {
+                share(&folder, Some(user), user).or_else(ignore_not_found)?;
+            }
+            lchown(self.view(), None, Some(user)).or_else(ignore_not_found)?;
             // Changing owners has reordered the change times.
             self.times.apply()
         };
@@ -336,10 +355,14 @@ pub(crate) fn share(path: &Path, owner: Option<u32>, group: u32) -> io::Result<(
     }
 }
 
-/// Opens a path without following a symbolic link.
+/// Opens a path without following a symbolic link. Access times show what a program has read, so they are kept.
 pub(crate) fn open_no_follow(folder: impl AsFd, path: &Path) -> io::Result<OwnedFd> {
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    Ok(openat(folder, path, flags, Mode::empty())?)
+    let file = openat(folder, path, flags, Mode::empty())?;
+    // Only its owner and root may ask for this.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fcntl_setfl(&file, OFlags::NONBLOCK | OFlags::NOATIME);
+    Ok(file)
 }
 
 #[cfg(test)]

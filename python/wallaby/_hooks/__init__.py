@@ -7,7 +7,7 @@ and as little else as it can.
 import os
 import sys
 
-from . import gpus, loaders, ranks, unwinding, writes
+from . import gpus, loaders, mirror, ranks, unwinding, view
 from .imports import warn
 
 #: The folder to put on `PYTHONPATH`.
@@ -23,11 +23,10 @@ def install() -> None:
     setattr(sys, _INSTALLED, True)
     if os.environ.get("WALLABY_NO_HOOKS", "") in ("", "0"):
         ranks.install()
-        writes.install()
+        view.install()
+        mirror.install()
         loaders.install()
         gpus.install()
         unwinding.install()
     elif "WALLABY_MIRROR" in os.environ:
-        warn(
-            "with WALLABY_NO_HOOKS, writes to the links in a private working directory change the project's files"
-        )
+        warn("with WALLABY_NO_HOOKS, writes to the links in a private view change the project's files")

@@ -146,7 +146,7 @@ fn files(run: &Rehearsal<'_>) -> BTreeMap<String, blake3::Hash> {
         run.study.trials[0].last_state.and_then(|state| run.executor.blobs.reader(&state, 0).ok());
     if let Some(archive) = reader.and_then(|(reader, _)| Archive::open(reader, Moment::End).ok()) {
         // A file that cannot be read shows as a difference.
-        let _ = archive.unpack(|path, content| {
+        let _ = archive.merged().unpack(|path, content| {
             hashes
                 .insert(path.to_owned(), blake3::Hasher::new().update_reader(content)?.finalize());
             Ok(())

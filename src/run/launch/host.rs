@@ -107,6 +107,10 @@ impl ExecutionHost {
             metrics: required_metrics(spec),
             direction: Some(spec.objective.direction),
             parameters: spec.search.space.domains.keys().cloned().collect(),
+            constants: (spec.search.space.domains.iter())
+                .filter(|(_, domain)| domain.values_len() == Some(1))
+                .map(|(name, _)| name.clone())
+                .collect(),
             slots: self.slots,
             project: code::project(creation, facts, &blobs, &source, self.projects.clone())
                 .map(Arc::new),

@@ -114,7 +114,7 @@ impl Predictor for WorkerPredictor {
 /// The files that a user's program saved in a checkpoint, by path; empty for other models.
 pub fn kept_files(state: &[u8]) -> BTreeMap<String, Vec<u8>> {
     let archive = Archive::open(state, Moment::Report).ok();
-    archive.and_then(|archive| archive.load().ok()).unwrap_or_default()
+    archive.and_then(|archive| archive.merged().load().ok()).unwrap_or_default()
 }
 
 impl From<Error> for UnitError {

@@ -1,11 +1,13 @@
 //! Reads a stored checkpoint from front to back. The caller has verified its digest.
 
 use super::{HEADER_BYTES_MAX, HOP_KEY, KEY, OVERWRITTEN, unreadable};
+use crate::private_directory::PREFIX;
 use crate::{Error, is_inside};
 use safetensors::tensor::Metadata;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufReader, ErrorKind, Read};
-use wallaby_contract::Header;
+use std::mem::take;
+use wallaby_contract::{Header, Layout};
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -73,6 +75,27 @@ impl<R: Read> Archive<R> {
             }
         }
         Ok(Self { header, files: files.into_values().collect(), hop, source, position })
+    }
+
+    /// Gives the files the paths that their program has used, in `$WALLABY_FOLDER` or in the project. If both have
+    /// an entry of some name, the project's is in `project/`.
+    #[must_use]
+    pub fn merged(mut self) -> Self {
+        let Layout { links, executables, .. } = &mut self.header.layout;
+        let top = |path: &str| path.split('/').next().unwrap_or_default().to_owned();
+        let paths = self.files.iter().map(|it| &it.path).chain(links.keys());
+        let taken: BTreeSet<String> = paths.map(|it| top(it)).collect();
+        let rename =
+            |path: String| match path.strip_prefix(PREFIX).and_then(|it| it.strip_prefix('/')) {
+                Some(own) if taken.contains(&top(own)) => format!("project/{own}"),
+                Some(own) => own.to_owned(),
+                None => path,
+            };
+        *links = take(links).into_iter().map(|(path, link)| (rename(path), link)).collect();
+        *executables = take(executables).into_iter().map(rename).collect();
+        self.files.iter_mut().for_each(|it| it.path = rename(take(&mut it.path)));
+        self.files.sort_by(|a, b| a.path.cmp(&b.path));
+        self
     }
 
     /// Passes each file to `write`, which must read it to its end.

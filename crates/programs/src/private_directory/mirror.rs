@@ -1,13 +1,16 @@
-//! A private working directory without a mount: the project's folders, copies of its smallest
-//! files, and symbolic links to the rest. `wallaby/_hooks/writes.py` replaces a link before Python
-//! writes through it.
+//! A view without a mount: the project's folders, copies of its smallest files, and symbolic links to the rest.
+//! `wallaby/_hooks/mirror.py` replaces a link before Python writes through it.
 
-use crate::project::PREFIX;
-use crate::shared_files::is_tool_folder;
+use super::outputs::link_tree;
+use super::own_files::PARENTS;
+use super::{Plan, root};
+use crate::listing::entry_of;
 use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use wallaby_contract::folder::{Listing, is_log};
 
 const COPIED_BYTES_MAX: u64 = 32 << 20;
 
@@ -15,63 +18,88 @@ const COPIED_BYTES_MAX: u64 = 32 << 20;
 const FOLDER_ENTRIES_MAX: usize = 500;
 const ENTRIES_MAX: usize = 5000;
 
-/// Paths such as `../../data` reach so far up.
-const PARENTS: usize = 3;
-
-pub(super) struct Mirror {
-    pub(super) path: PathBuf,
-    /// One of the user's files or folders that is linked, relative to the project.
-    pub(super) first_link: Option<PathBuf>,
-}
-
-/// Creates the mirror of `project` inside `scratch`.
-pub(super) fn create(project: &Path, scratch: &Path) -> io::Result<Mirror> {
-    let path = link_parents(project, scratch)?;
-    let mut files = Vec::new();
-    let mut links = Vec::new();
+/// Fills the view around the files that it has, and adds the copies to `copied`. Returns the files that are linked.
+pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listing> {
+    let (project, root) = (plan.project, root(plan.view));
+    link_parents(&root, project);
+    for name in plan.shared.iter().filter(|it| root.join(it).symlink_metadata().is_err()) {
+        // The hook replaces only the links that are spelled without the dot.
+        symlink(project.join(".").join(name), root.join(name))?;
+    }
+    let (mut files, mut links) = (Vec::new(), Vec::new());
     let mut entries_left = ENTRIES_MAX;
     let mut folders = VecDeque::from([PathBuf::new()]);
     while let Some(folder) = folders.pop_front() {
-        let original = project.join(&folder);
-        let is_top = folder.is_empty();
-        if !is_top && (is_tool_folder(&original) || scratch.starts_with(&original)) {
-            symlink(original, path.join(folder))?;
+        let (original, exists) = (project.join(&folder), root.join(&folder).exists());
+        let is_run = original.join("run.json").exists() && original.join("blobs").exists();
+        if original == plan.view || is_run && !exists && plan.view.starts_with(&original) {
             continue;
         }
-        let limit = if is_top { usize::MAX } else { FOLDER_ENTRIES_MAX.min(entries_left) };
-        let Some(entries) = entries(&original, limit) else {
-            links.push(folder);
+        let is_system = original.parent() == Some(Path::new("/")) && !exists;
+        let limit = if exists { usize::MAX } else { FOLDER_ENTRIES_MAX.min(entries_left) };
+        let Some(entries) = entries(&original, limit).filter(|_| exists || !is_run && !is_system)
+        else {
+            links.extend((!exists).then_some(folder));
             continue;
         };
-        fs::create_dir_all(path.join(&folder))?;
+        fs::create_dir_all(root.join(&folder))?;
         entries_left = entries_left.saturating_sub(entries.len());
         for entry in entries {
             let name = folder.join(entry.file_name());
+            let own = root.join(&name).symlink_metadata().ok();
             match entry.metadata() {
-                Ok(metadata) if metadata.is_dir() => folders.push_back(name),
-                Ok(metadata) if metadata.is_file() => files.push((metadata.len(), name)),
+                _ if plan.hidden.contains(&*name.to_string_lossy()) => {}
+                Ok(it) if it.is_dir() && own.as_ref().is_none_or(fs::Metadata::is_dir) => {
+                    folders.push_back(name);
+                }
+                _ if own.is_some() => {}
+                Ok(it) if it.is_file() => files.push((name, entry_of(&it))),
+                // Such as `latest -> out/last.pt`, which must lead to the trial's own file.
+                Ok(it) if it.is_symlink() => {
+                    let target = fs::read_link(entry.path())?;
+                    let target =
+                        target.strip_prefix(project).map_or(target.clone(), |it| root.join(it));
+                    symlink(target, root.join(&name))?;
+                    let about = root.join(&name).symlink_metadata()?;
+                    copied.0.insert(name.display().to_string(), entry_of(&about));
+                }
                 _ => links.push(name),
             }
         }
     }
-    files.sort();
-    let mut total = 0;
-    for (bytes, name) in files {
-        total += bytes;
-        if total > COPIED_BYTES_MAX || copy(&project.join(&name), &path.join(&name)).is_err() {
-            links.push(name);
+    files.sort_by_key(|(_, entry)| entry.bytes);
+    let (mut total, mut linked) = (0, Listing::default());
+    for (name, entry) in files {
+        total += entry.bytes;
+        let copy =
+            (total <= COPIED_BYTES_MAX).then(|| copy(&project.join(&name), &root.join(&name)));
+        match copy {
+            Some(Ok(about)) => drop(copied.0.insert(name.display().to_string(), entry_of(&about))),
+            _ => {
+                linked.0.insert(name.display().to_string(), entry);
+                links.push(name);
+            }
         }
     }
-    for name in &links {
-        symlink(project.join(name), path.join(name))?;
-    }
-    Ok(Mirror { path, first_link: links.into_iter().min() })
+    links.iter().try_for_each(|name| symlink(project.join(name), root.join(name)))?;
+    Ok(linked)
+}
+
+/// One of the linked files that has been written to, as native code does without the hook's knowledge.
+pub(super) fn changed_link<'a>(project: &Path, linked: &'a Listing) -> Option<&'a String> {
+    let mut saves = linked.0.iter().filter(|(path, _)| !is_log(path));
+    let changed = saves.find(|(path, then)| {
+        project.join(path).metadata().is_ok_and(|now| entry_of(&now) != **then)
+    });
+    changed.map(|(path, _)| path)
 }
 
 /// Keeps the modification time, by which `make` and caches judge a file.
-fn copy(original: &Path, target: &Path) -> io::Result<()> {
-    let copied = fs::copy(original, target)
-        .and_then(|_| fs::File::open(target)?.set_modified(original.metadata()?.modified()?));
+pub(super) fn copy(original: &Path, target: &Path) -> io::Result<fs::Metadata> {
+    let copied = fs::copy(original, target).and_then(|_| {
+        let file = File::open(target)?;
+        file.set_modified(original.metadata()?.modified()?).and_then(|()| file.metadata())
+    });
     copied.inspect_err(|_| drop(fs::remove_file(target)))
 }
 
@@ -81,22 +109,31 @@ fn entries(folder: &Path, limit: usize) -> Option<Vec<fs::DirEntry>> {
     (all.len() <= limit).then_some(all)
 }
 
-/// Creates the mirror's parents with links to what the project's parents hold, and returns its path.
-fn link_parents(project: &Path, scratch: &Path) -> io::Result<PathBuf> {
-    let mut path = scratch.join("parents");
-    let parents: Vec<&Path> = project.ancestors().skip(1).take(PARENTS).collect();
-    for parent in parents.into_iter().rev() {
-        fs::create_dir(&path)?;
-        // Tracebacks are shortened after this prefix, so those of all trials are equal.
-        let inner = format!("{PREFIX}private");
-        for entry in entries(parent, ENTRIES_MAX).into_iter().flatten() {
-            if entry.file_name() != *inner {
-                symlink(entry.path(), path.join(entry.file_name()))?;
+/// The mirror's parents, each with the project's parent that it stands for.
+fn parents<'a>(root: &'a Path, project: &'a Path) -> impl Iterator<Item = (&'a Path, &'a Path)> {
+    root.ancestors().zip(project.ancestors()).skip(1).take(PARENTS)
+}
+
+fn link_parents(root: &Path, project: &Path) {
+    for (own, original) in parents(root, project) {
+        for entry in entries(original, ENTRIES_MAX).into_iter().flatten() {
+            let is_project = entry.path() == project;
+            let target = if is_project { root.to_owned() } else { entry.path() };
+            // An earlier process of the trial may have left it.
+            let _ = symlink(target, own.join(entry.file_name()));
+        }
+    }
+}
+
+/// What a trial has created beside the project, such as `../data`, belongs there.
+pub(super) fn publish_parents(root: &Path, project: &Path) {
+    for (own, original) in parents(root, project) {
+        for entry in entries(own, usize::MAX).into_iter().flatten() {
+            if !entry.path().is_symlink() && !root.starts_with(entry.path()) {
+                link_tree(&entry.path(), &original.join(entry.file_name()));
             }
         }
-        path.push(inner);
     }
-    Ok(path)
 }
 
 #[cfg(test)]
@@ -106,22 +143,36 @@ mod tests {
 
     #[test]
     fn small_files_are_copied_and_data_is_linked() {
-        let root = tempfile::tempdir().unwrap();
-        let (project, scratch) = (root.path().join("a/b/project"), root.path().join("scratch"));
-        write(&project.join("out/checkpoint.json"), b"old").unwrap();
-        write(&project.join("../shared.txt"), b"beside").unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let (project, view) = (folder.path().join("a/b/project"), folder.path().join("view"));
+        for name in ["out/checkpoint.json", "out/kept", "out/0/model", "../shared.txt"] {
+            write(&project.join(name), b"old").unwrap();
+        }
         for image in 0..=FOLDER_ENTRIES_MAX {
             write(&project.join(format!("images/{image}")), b"image").unwrap();
         }
-        fs::File::create(project.join("large")).unwrap().set_len(COPIED_BYTES_MAX + 1).unwrap();
-        fs::create_dir(&scratch).unwrap();
+        File::create(project.join("large")).unwrap().set_len(COPIED_BYTES_MAX + 1).unwrap();
+        let path = root(&view);
+        write(&path.join("out/kept"), b"own").unwrap();
 
-        let Mirror { path, first_link } = create(&project, &scratch).unwrap();
-        assert_eq!(first_link, Some("images".into()));
+        let (shared, hidden) = (Default::default(), ["out/0".to_owned()].into());
+        let mut copied = Listing::default();
+        let linked = create(&Plan { project: &project, view: &view, shared, hidden }, &mut copied);
+        let linked = linked.unwrap();
+        assert_eq!(Vec::from_iter(copied.0.keys()), ["out/checkpoint.json"]);
         assert!(path.join("images").is_symlink() && path.join("large").is_symlink());
+        assert!(!path.join("out/0").exists());
         assert_eq!(fs::read(path.join("images/7")).unwrap(), b"image");
-        assert_eq!(fs::read(path.join("../shared.txt")).unwrap(), b"beside");
+        assert_eq!(fs::read(path.join("out/kept")).unwrap(), b"own");
+        assert_eq!(fs::read(path.join("../shared.txt")).unwrap(), b"old");
         fs::write(path.join("out/checkpoint.json"), "new").unwrap();
         assert_eq!(fs::read(project.join("out/checkpoint.json")).unwrap(), b"old");
+
+        assert_eq!(changed_link(&project, &linked), None);
+        fs::write(path.join("large"), "through the link").unwrap();
+        assert_eq!(changed_link(&project, &linked).unwrap(), "large");
+        write(&path.join("../data/rows"), b"rows").unwrap();
+        publish_parents(&path, &project);
+        assert_eq!(fs::read(project.join("../data/rows")).unwrap(), b"rows");
     }
 }

@@ -1,6 +1,7 @@
 //! Starts a program as another user with supplementary groups, which stable `Command` always clears.
 #![allow(unsafe_code)]
 
+use crate::Hosting;
 use std::ffi::c_int;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -17,8 +18,10 @@ unsafe extern "C" {
     safe fn setuid(user: u32) -> c_int;
 }
 
-/// `user` is also the primary group.
-pub(super) fn run_as(command: &mut Command, user: u32, groups: Vec<u32>) {
+/// Does nothing without [`Hosting::user`], which is also the primary group.
+pub(crate) fn run_as(command: &mut Command, hosting: &Hosting) {
+    let Some(user) = hosting.user else { return };
+    let groups = hosting.groups.clone();
     if groups.is_empty() {
         command.uid(user).gid(user);
         return;

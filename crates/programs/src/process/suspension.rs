@@ -44,7 +44,9 @@ impl Process {
     pub(crate) fn holds_lock(&self, members: &[u32], kind: &str) -> bool {
         let files =
             self.workspace.files().canonicalize().unwrap_or_else(|_| self.workspace.files());
-        members.iter().any(|id| procfs::holds_lock(*id, kind, &[&files, self.workspace.path()]))
+        let view = self.workspace.private.iter().map(|it| it.files.seen_at.as_path());
+        let own: Vec<_> = view.chain([&files, self.workspace.path()]).collect();
+        members.iter().any(|id| procfs::holds_lock(*id, kind, &own))
     }
 
     /// Sets whether the OOM killer prefers it to running trials.

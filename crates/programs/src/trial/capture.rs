@@ -3,9 +3,6 @@
 use super::preemption::is_preempted;
 use super::{Storage, TrialProcess, UnitResult};
 use crate::checkpoint::{Checkpoint, Content};
-use crate::listing::list;
-use crate::project::Rules;
-use crate::project::sources::Sources;
 use crate::{Error, Job};
 use rustix::process::Signal;
 use std::path::Path;
@@ -16,7 +13,6 @@ use wallaby_contract::folder::{
 use wallaby_contract::{Ahead, DENSE_EPOCHS, Files, Header, Occasion, Outcome, Report, Source};
 use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
-use wallaby_core::workload::ProgramKind;
 
 /// How long a program that has run ahead may take to close its save. The file may also be a log.
 const CLOSING_MAX: Duration = Duration::from_secs(1);
@@ -30,6 +26,8 @@ pub(super) struct AtReport {
     checkpoint: Checkpoint,
     listing: Listing,
     scored: Scored,
+    /// The files may be those of a later report.
+    is_overtaken: bool,
     may_hide_report: bool,
     has_exited: bool,
 }
@@ -43,15 +41,11 @@ struct Captured {
     is_late: bool,
 }
 
-/// Whether the command or its sources mention the checkpoint folder.
+/// Whether the program's files may be kept: all that it writes in a private view, or else those in its folder.
 fn may_save(job: &Job<'_>) -> bool {
-    let mentions = |text: &str| {
-        text.contains("WALLABY_FOLDER") || text.contains("wallaby") && text.contains("folder")
-    };
-    let (command, Ok(folder)) = (job.code(ProgramKind::Command), job.folder()) else { return true };
-    mentions(command)
-        || Sources::find(&folder, &[command], &Rules::default()).paths().any(|path| {
-            std::fs::read_to_string(folder.join(path)).is_ok_and(|text| mentions(&text))
+    job.hosting.has_private_directory()
+        || job.mentions(|text| {
+            text.contains("WALLABY_FOLDER") || text.contains("wallaby") && text.contains("folder")
         })
 }
 
@@ -62,14 +56,23 @@ fn has_reliable_times(folder: &Path) -> bool {
 }
 
 impl TrialProcess {
-    /// The files in the folder.
+    /// Passes on to the project what belongs there.
+    fn settle_view(&mut self, job: &Job<'_>) -> Result<(), Error> {
+        let process = &mut self.process;
+        let has_result = self.at_report.is_some() || process.status.is_some_and(|it| it.success());
+        let is_setting_up = process.workspace.private.as_ref().is_some_and(|it| it.is_setting_up());
+        let open = (has_result && is_setting_up).then(|| process.open_files(false));
+        process.workspace.private.as_mut().map_or(Ok(()), |it| it.settle(job, open.as_ref()))
+    }
+
+    /// The trial's files.
     fn capture_files(&mut self, job: &Job<'_>) -> Result<Checkpoint, Error> {
         let (folder, mut checkpoint) = (self.process.workspace.files(), Checkpoint::default());
-        self.listing = list(&folder);
+        self.settle_view(job)?;
+        self.listing = self.process.workspace.list();
         if let Some(path) = self.process.workspace.capture(job.hosting, &mut checkpoint)? {
-            self.reports.warn(format!(
-                "{path} in $WALLABY_FOLDER is not kept: it must be readable, and named in UTF-8"
-            ));
+            self.reports
+                .warn(format!("{path} is not kept: it must be readable, and named in UTF-8"));
         }
         let has_large =
             checkpoint.files.values().any(|content| matches!(content, Content::Large(_)));
@@ -108,8 +111,8 @@ impl TrialProcess {
         let is_overtaken = report.is_carried || report.is_recovered && self.reports.has_next();
         let is_doubtful =
             !is_exact || is_printed && is_ending || is_overtaken || report.time.is_none();
+        let is_ahead = is_overtaken || !is_exact && self.reports.has_next();
         if self.contract.may_run_ahead() {
-            let is_ahead = is_overtaken || !is_exact && self.reports.has_next();
             let is_unchanged = is_printed && self.listing.digest() == previous_files;
             checkpoint.header.ahead = self.ahead(report, is_ahead, is_unchanged);
         }
@@ -132,6 +135,7 @@ impl TrialProcess {
             checkpoint,
             listing: self.listing.clone(),
             scored,
+            is_overtaken: is_ahead,
             may_hide_report: may_be_paused && (has_next || is_late && status.is_none()),
             has_exited,
         });
@@ -162,7 +166,7 @@ impl TrialProcess {
         let began = Instant::now();
         let is_ahead = self.contract.may_run_ahead() && self.reports.has_next();
         while is_ahead && self.process.status.is_none() && !self.keeps_file_open {
-            let saves = self.prints.saves_in(list(&self.process.workspace.files()));
+            let saves = self.prints.saves_in(self.process.workspace.list());
             if !self.process.is_writing(&saves) {
                 break;
             }
@@ -230,7 +234,7 @@ impl TrialProcess {
         self.await_saves(job, &mut wait)?;
         self.freeze()?;
         self.finish_save(job)?;
-        let after = self.prints.saves_in(list(&self.process.workspace.files()));
+        let after = self.prints.saves_in(self.process.workspace.list());
         if let Some(status) = self.process.status.filter(|it| !it.success()) {
             // It may have died in the middle of a save. After an error of its own, its value still counts.
             let error = self.process.failure(status);
@@ -269,7 +273,7 @@ impl TrialProcess {
             // Output comes at any rate, and listing a large folder takes long.
             if polled.elapsed() >= timeout || wait.quiet(Instant::now()) >= wait.delay {
                 let began = Instant::now();
-                wait.observe(began, self.prints.saves_in(list(&self.process.workspace.files())));
+                wait.observe(began, self.prints.saves_in(self.process.workspace.list()));
                 pause = began.elapsed() * 10;
                 self.poll_folder(false);
             }
@@ -312,7 +316,7 @@ impl TrialProcess {
         checkpoint: &mut Checkpoint,
     ) -> Result<bool, Error> {
         let at_report = self.prints.saves_in(self.listing.clone());
-        let at_exit = list(&self.process.workspace.files());
+        let at_exit = self.process.workspace.list();
         if at_report.since(&at_exit).next().is_some() {
             return Ok(false);
         }
@@ -338,8 +342,10 @@ impl TrialProcess {
         storage: &dyn Storage,
         header: Header,
     ) -> Result<Option<UnitResult>, Error> {
-        let (folder, occasion) = (self.process.workspace.files(), header.occasion);
-        if occasion == Some(Occasion::Report) && self.contract.has_stored(&list(&folder)) {
+        let occasion = header.occasion;
+        if occasion == Some(Occasion::Report)
+            && self.contract.has_stored(&self.process.workspace.list())
+        {
             return Ok(None);
         }
         if occasion == Some(Occasion::Change) {
@@ -357,7 +363,8 @@ impl TrialProcess {
             .detach(job.hosting, &mut checkpoint, |it| storage.has_part(it))?;
         if occasion == Some(Occasion::Change) {
             // SIGSTOP takes effect a little later, and misses a process that has just left the group.
-            if changed.is_some() || list(&folder).digest() != self.listing.digest() {
+            if changed.is_some() || self.process.workspace.list().digest() != self.listing.digest()
+            {
                 return Ok(None);
             }
         } else if let Some(path) = changed {
@@ -385,30 +392,49 @@ impl TrialProcess {
         }
         let at_report = self.at_report.take_if(|_| files == Files::Captured || header.has_ended);
         header.is_inexact |= at_report.as_ref().is_some_and(|it| it.checkpoint.header.is_inexact);
+        if let Some(at) = at_report.as_ref().filter(|_| output.reported.is_some()) {
+            let is_overtaken = at.is_overtaken || output.is_unscored.is_some();
+            self.models.add_report(&at.listing, at.scored, is_overtaken);
+        }
         let (checkpoint, scored) = match (files, at_report) {
             (
                 Files::Captured,
-                Some(AtReport { mut checkpoint, listing, scored, may_hide_report, has_exited }),
+                Some(AtReport {
+                    mut checkpoint, listing, scored, may_hide_report, has_exited, ..
+                }),
             ) => {
                 output.has_exited = has_exited.then_some(true);
                 output.may_hide_report = may_hide_report.then_some(true);
                 self.listing = listing;
+                if output.reported.is_none() {
+                    self.models.add_later(&self.listing, false);
+                }
                 header.ahead = std::mem::take(&mut checkpoint.header.ahead);
                 (checkpoint, scored)
             }
             (_, Some(at_report)) => {
                 let mut checkpoint = self.capture_files(job)?;
-                self.keep_overwritten((&header, &output), at_report.checkpoint, &mut checkpoint);
+                if !self.models.add_later(&self.listing, true) {
+                    self.keep_overwritten(
+                        (&header, &output),
+                        at_report.checkpoint,
+                        &mut checkpoint,
+                    );
+                }
                 (checkpoint, at_report.scored)
             }
             (_, None) => {
                 let checkpoint = self.capture_files(job)?;
                 let scored = if output.reported.is_some() {
                     let epoch = (header.reports, self.reports.last_interval());
-                    self.judge(&checkpoint, epoch, false, false)
+                    let scored = self.judge(&checkpoint, epoch, false, false);
+                    self.models.add_report(&self.listing, Scored::default(), false);
+                    scored
                 } else {
-                    let at_exit =
-                        self.scoring.judge_exit(&self.listing).filter(|_| header.has_ended);
+                    let completes = header.has_ended && self.models.add_later(&self.listing, true);
+                    let at_exit = completes.then(Scored::default).or_else(|| {
+                        self.scoring.judge_exit(&self.listing).filter(|_| header.has_ended)
+                    });
                     output.completes_epoch = at_exit.map(|_| true);
                     at_exit.unwrap_or_default()
                 };
@@ -418,6 +444,11 @@ impl TrialProcess {
         output.is_unscored = output.is_unscored.or(scored.is_unscored.then_some(true));
         output.has_late_save = (scored.has_late_save && output.reported.is_some()).then_some(true);
         output.has_saves = (fault.is_none() && self.listing.has_saves()).then_some(true);
+        let models = &self.models;
+        output.lacks_model = models.lacks_model.then_some(true);
+        output.saves_models = models.saves_models.then_some(true);
+        output.has_final_best = (header.has_ended && models.has_final_best()).then_some(true);
+        output.has_previous_model = (models.is_late && output.reported.is_some()).then_some(true);
         output.failure = fault.map(|fault| Error::from(fault).into_failure(None));
         output.holds_slot = true;
         Ok(UnitResult { checkpoint: checkpoint.with_header(header), output })

@@ -3,7 +3,6 @@
 
 use super::events::NOTICE_POLL;
 use super::{TrialProcess, UnitResult};
-use crate::listing::list;
 use crate::{Error, Job, channel, metrics_file};
 use rustix::process::Signal;
 use std::os::fd::AsFd;
@@ -37,7 +36,7 @@ impl TrialProcess {
             // What it writes from here on is seen to follow the signal.
             self.process.signal(Signal::STOP);
             self.poll_folder(true);
-            self.at_signal = list(&self.process.workspace.files());
+            self.at_signal = self.process.workspace.list();
             self.dies_on_sigterm &= !self.process.handles_sigterm();
             self.process.ask_to_stop();
         }
@@ -46,16 +45,15 @@ impl TrialProcess {
 
     /// Ends the process after an error. The contract may still make a result of what it has left.
     pub(super) fn end_with(&mut self, job: &Job<'_>, error: Error) -> Result<UnitResult, Error> {
-        let folder = self.process.workspace.files();
         let ending = match error.fault().ok_or(error)? {
-            Fault::Stopped => Ending::Stopped(self.stop(job), list(&folder)),
+            Fault::Stopped => Ending::Stopped(self.stop(job), self.process.workspace.list()),
             fault => {
                 if !matches!(fault, Fault::Discarded(..)) {
                     // It may have loaded a half-finished edit, which is not the trial's failure.
                     job.hosting.check_code()?;
                 }
                 self.terminate();
-                Ending::Fault(fault, list(&folder))
+                Ending::Fault(fault, self.process.workspace.list())
             }
         };
         match self.contract.handle(Event::Exited(ending, self.reports.readings())) {
@@ -82,7 +80,7 @@ impl TrialProcess {
         let mut open = self.process.open_files(false);
         self.process.kill();
         self.note_last_save(job);
-        let folder = list(&self.process.workspace.files());
+        let folder = self.process.workspace.list();
         let (Some(detector), Some(grace)) = (self.detector.take(), &self.grace) else {
             return Torn::No;
         };
@@ -120,8 +118,7 @@ impl TrialProcess {
             Error::Failed(reason) => self.unusable_result.take().unwrap_or(reason),
             error => return error,
         };
-        let written = self.writes.written();
-        match metrics_file::suggestion(job, &self.process.workspace, &written) {
+        match metrics_file::suggestion(job, &self.process.workspace) {
             // Every trial would train to its end, and fail alike.
             Some(advice) => Error::Misread(format!("{advice}. Without it, {reason}")),
             None => Error::Failed(reason),
@@ -132,7 +129,7 @@ impl TrialProcess {
     pub(super) fn leave_files_after(&mut self, error: Error) -> Error {
         self.terminate();
         let workspace = &mut self.process.workspace;
-        let has_files = !list(&workspace.files()).0.is_empty();
+        let has_files = !workspace.list().0.is_empty();
         let Error::Storage(Failure::SaveDiscarded(discard, why)) = error else {
             // Its notes may have reports that are not recorded.
             workspace.keep_files(has_files || self.contract.terms().resumes());

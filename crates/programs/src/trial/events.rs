@@ -2,7 +2,6 @@
 
 use super::{Preemption, Storage, TrialProcess};
 use crate::channel::{self, Note, ProgramMessage, Sender};
-use crate::listing::list;
 use crate::{Error, Job, interrupted};
 use rustix::process::Signal;
 use std::os::fd::AsFd;
@@ -178,7 +177,6 @@ impl TrialProcess {
         let is_active = self.process.poll(Some(self.listener.as_fd()), timeout);
         let polled = Instant::now();
         self.prints.running += polled - start;
-        self.writes.read_journal();
         for line in &self.process.output.lines {
             self.reports.add_line(line)?;
         }
@@ -231,7 +229,7 @@ impl TrialProcess {
         else {
             return;
         };
-        if let Some(saves) = detector.changed(list(&self.process.workspace.files())) {
+        if let Some(saves) = detector.changed(self.process.workspace.list()) {
             let open = self.process.open_files(false);
             // Dying closes files too.
             if !open.is_empty() || self.process.has_members() {

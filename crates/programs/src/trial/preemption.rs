@@ -1,7 +1,6 @@
 //! Ends a process whose slot another study needs, at a moment when that costs it no progress.
 
 use super::{Storage, TrialProcess};
-use crate::listing::list;
 use crate::{Job, locked};
 use std::time::{Duration, Instant};
 
@@ -58,7 +57,7 @@ impl TrialProcess {
 
     /// After a stop: notes a program whose handler has saved nothing, so that its other trials wait for a save.
     pub(super) fn note_last_save(&self, job: &Job<'_>) {
-        let saves = || list(&self.process.workspace.files()).saves();
+        let saves = || self.process.workspace.list().saves();
         if self.preemption == Preemption::Signalled && saves() == self.at_signal.clone().saves() {
             locked(&job.hosting.machine().without_last_save).insert(job.hosting.study());
         }

@@ -12,13 +12,12 @@ use crate::private_directory::PrivateDirectory;
 use crate::process::Process;
 use crate::reads::WatchedSaves;
 use crate::reports::Reports;
-use crate::shared_files::TrialWrites;
 use crate::workspace::{DurableFolder, Workspace};
 use crate::{Error, Job, interrupted, template};
 use rustix::process::Signal;
 use std::path::PathBuf;
 use std::time::Instant;
-use wallaby_contract::folder::{Leftover, Listing, PrintHistory, SaveDetector};
+use wallaby_contract::folder::{Leftover, Listing, ModelSaves, PrintHistory, SaveDetector};
 use wallaby_contract::{Contract, Fault, Report, Start, StartFolder, Terms, Unit};
 use wallaby_core::spec::EPOCHS;
 use wallaby_core::unit::Discard;
@@ -63,17 +62,7 @@ pub(super) fn prepare(
 ) -> Result<Prepared, Error> {
     let (hosting, terms) = (job.hosting, job.terms(storage.is_durable()));
     let mut workspace = Workspace::new(hosting)?;
-    // An overlay would keep the writes to a folder within the project to itself.
-    let is_overlaid = hosting.has_private_directory() && {
-        let existing = hosting
-            .folders
-            .iter()
-            .flat_map(|it| it.ancestors())
-            .find_map(|it| it.canonicalize().ok());
-        existing.unwrap_or_default().starts_with(working_directory(job, kind)?)
-    };
-    let is_durable = terms.is_durable && !is_overlaid;
-    let mut folder = is_durable.then(|| DurableFolder::open(job)).flatten();
+    let mut folder = terms.is_durable.then(|| DurableFolder::open(job)).flatten();
     let may_skip_epoch = terms.may_run_ahead(unit.epochs);
     let leftover = folder
         .as_mut()
@@ -147,26 +136,30 @@ impl TrialProcess {
             let order = hosting.history.as_ref().and_then(|it| it.file_order.as_deref());
             workspace.restore(Archive::open(source, Moment::End)?, order.unwrap_or_default())?;
         }
-        let listing = list(&workspace.files());
-        let watched = (terms.resumes_latest() && unit.before.is_unnumbered())
-            .then(|| WatchedSaves::new(&workspace.files(), &listing.0.keys().collect::<Vec<_>>()));
+        let is_resumed = start.is_resumed(&unit) || start.folder == StartFolder::AsLeft;
+        let directory = working_directory(job, kind)?;
+        if hosting.has_private_directory() && directory.is_dir() {
+            let is_fresh = start.folder == StartFolder::Empty;
+            workspace.private = Some(PrivateDirectory::new(job, &directory, &workspace, is_fresh)?);
+        }
+        let listing = workspace.list();
+        let watched = (terms.resumes_latest() && unit.before.is_unnumbered()).then(|| {
+            let paths = listing.0.keys().map(|it| workspace.locate(it).display().to_string());
+            WatchedSaves::new(&workspace.files(), &Vec::from_iter(&paths.collect::<Vec<_>>()))
+        });
         let (listener, path) = workspace.socket()?;
         let port = environment::free_port();
         let mut variables = environment::of_trial(job, &workspace, &lease);
         variables.insert("WALLABY_REPORT".into(), path.into());
         variables.insert("WALLABY_EPOCH".into(), start.evaluations.to_string().into());
+        if workspace.private.is_some() && !hosting.is_foreign {
+            variables.extend(environment::own_temporary_folder(hosting, &workspace));
+        }
         variables.extend(resuming_variables(job, unit.epochs));
         variables.extend(port.into_iter().flat_map(environment::rendezvous_variables));
         let mut reports = Reports::new(job, kind == ProgramKind::Command, unit.epochs)?;
         set_aside.into_iter().for_each(|place| reports.warn(place));
 
-        let directory = working_directory(job, kind)?;
-        if hosting.has_private_directory() {
-            let (private, warning) = PrivateDirectory::new(job, &directory, &workspace)?;
-            workspace.private = Some(private);
-            warning.into_iter().for_each(|warning| reports.warn(warning));
-        }
-        let is_resumed = start.is_resumed(&unit) || start.folder == StartFolder::AsLeft;
         let resumed = is_resumed.then_some(&unit.before);
         reports.prepare(resumed, MetricsFile::new(job, &workspace, &directory, resumed));
         if terms.may_run_ahead(unit.epochs) {
@@ -190,9 +183,9 @@ impl TrialProcess {
         {
             reports.warn(DONOR_STATE.to_owned());
         }
-        let writes = TrialWrites::begin(job, &directory, &workspace, &mut variables)?;
         let mut process = if kind == ProgramKind::Command {
-            start_command(job, workspace, &listing, None, variables)?
+            let folder = list(&workspace.files());
+            start_command(job, workspace, &folder, None, variables)?
         } else {
             start_python(job.code(kind), job, workspace, None, variables, None)?
         };
@@ -210,16 +203,17 @@ impl TrialProcess {
                 storage.name_part(file.offset..file.offset + file.bytes, version);
             }
         }
-        writes.set_process(process.id());
         process.grace = hosting.grace();
         process.workspace.keep_files(false);
         process.awaits_descendants = terms.resumes_latest() && terms.takes_snapshots();
         let started = Instant::now();
+        let recorded = if start.has_unstored_save { Listing::default() } else { listing.clone() };
         Ok(Self {
             owner: (hosting.study(), hosting.trial),
             started,
             stored_epochs: unit.before.reports,
             cost: f64::INFINITY,
+            models: ModelSaves::new(&recorded, unit.before.reports),
             is_exact: None,
             has_stored_large: false,
             contract: Contract::new(terms, unit, &start, listing.clone()),
@@ -242,7 +236,6 @@ impl TrialProcess {
             unusable_result: None,
             listener,
             blocked: None,
-            writes,
             ranks: (port, None),
             process,
             lease,

@@ -3,6 +3,7 @@
 //! moved to a folder beside it.
 
 use crate::listing::list;
+use crate::private_directory::{self, OwnFiles};
 use crate::{Hosting, Job};
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions, TryLockError};
@@ -15,6 +16,7 @@ use wallaby_contract::{Header, Report, Terms};
 use wallaby_core::ids::Digest;
 
 const FILES: &str = "files";
+pub(super) const VIEW: &str = "view";
 const NOTES: &str = "notes.json";
 const LOCK: &str = "lock";
 /// The open files of a program that was killed because Wallaby had died, as `ls -l` lists them.
@@ -83,6 +85,17 @@ impl DurableFolder {
         }
     }
 
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The files that the last process has left.
+    fn list(&self) -> Listing {
+        let mut listing = list(&self.path.join(FILES));
+        OwnFiles::load(&self.path.join(VIEW)).inspect(|it| it.add_to(&mut listing));
+        listing
+    }
+
     /// The variables that tell the watchdog of its process where to write.
     pub(crate) fn watchdog_files(&self) -> [(&'static str, PathBuf); 2] {
         [
@@ -128,9 +141,13 @@ impl DurableFolder {
         let listed = fs::read(self.path.join(OPEN_FILES)).ok()?;
         let _ = fs::remove_file(self.path.join(OPEN_FILES));
         let listed = String::from_utf8_lossy(&listed);
-        let prefix = format!(" -> {}/", self.path.join(FILES).display());
+        let (folder, view) = (self.path.join(FILES), OwnFiles::load(&self.path.join(VIEW)));
         let written = listed.lines().filter(|line| line.get(2..3) == Some("w"));
-        let paths = written.filter_map(|line| Some(line.split_once(&prefix)?.1.to_owned()));
+        let paths = written.filter_map(|line| {
+            let path = Path::new(line.split_once(" -> ")?.1);
+            let in_folder = path.strip_prefix(&folder).ok().map(|it| it.display().to_string());
+            in_folder.or_else(|| view.as_ref()?.name_of(path))
+        });
         listed.contains(" -> ").then(|| paths.collect())
     }
 
@@ -138,11 +155,11 @@ impl DurableFolder {
     /// leaves the save before it.
     pub(crate) fn leftover(&mut self, input: Option<Digest>, may_skip_epoch: bool) -> Leftover {
         let old = read_notes(&self.path).unwrap_or_default();
-        let (mut listing, mut open) = (list(&self.path.join(FILES)), self.take_open_files());
+        let (mut listing, mut open) = (self.list(), self.take_open_files());
         if open.as_ref().is_some_and(|open| old.unfinished.is_torn(&listing, open))
             && self.undo(&old.unfinished, &listing)
         {
-            (listing, open) = (list(&self.path.join(FILES)), Some(BTreeSet::new()));
+            (listing, open) = (self.list(), Some(BTreeSet::new()));
         }
         self.notes.take_over(old, input, (&listing, open.as_ref()), may_skip_epoch)
     }
@@ -165,7 +182,15 @@ impl DurableFolder {
 
     /// Moves all files away. Returns a sentence on where they are, which is the same for all trials.
     pub(crate) fn set_aside(&mut self, is_lasting: bool) -> Option<String> {
-        fs::rename(self.path.join(FILES), self.aside(is_lasting).ok()?).ok()?;
+        let aside = self.aside(is_lasting).ok()?;
+        fs::rename(self.path.join(FILES), &aside).ok()?;
+        if let Some(view) = OwnFiles::load(&self.path.join(VIEW)) {
+            for path in view.list().0.keys() {
+                let target = aside.with_file_name("project").join(path);
+                fs::create_dir_all(target.parent()?).ok()?;
+                fs::rename(view.root.join(path), target).ok()?;
+            }
+        }
         let parent = self.path.parent()?.display();
         Some(format!(
             "the unused files of a trial's last interruption are kept in {parent}/*{SET_ASIDE}"
@@ -179,14 +204,16 @@ impl DurableFolder {
         else {
             return false;
         };
-        let root = self.path.join(FILES);
+        let (folder, view) = (self.path.join(FILES), self.path.join(VIEW));
+        let locate = |path: &str| private_directory::locate(&folder, &view, path);
         added.iter().all(|path| {
             let target = aside.join(path);
             let moved = fs::create_dir_all(target.parent().unwrap_or(&aside))
-                .and_then(|()| fs::rename(root.join(path), &target));
-            for (end, _) in path.rmatch_indices('/') {
+                .and_then(|()| fs::rename(locate(path), &target));
+            let folders = path.rmatch_indices('/').map(|(end, _)| &path[..end]);
+            for folder in folders.filter(|it| *it != private_directory::PREFIX) {
                 // This fails for a folder that has other files.
-                let _ = fs::remove_dir(root.join(&path[..end]));
+                let _ = fs::remove_dir(locate(folder));
             }
             moved.is_ok()
         })
@@ -195,7 +222,9 @@ impl DurableFolder {
     pub(super) fn clear(&mut self) -> io::Result<()> {
         self.notes.forget_files();
         fs::remove_file(self.path.join(NOTES)).or_else(super::ignore_not_found)?;
-        fs::remove_dir_all(self.path.join(FILES)).or_else(super::ignore_not_found)?;
+        for name in [FILES, VIEW] {
+            fs::remove_dir_all(self.path.join(name)).or_else(super::ignore_not_found)?;
+        }
         fs::create_dir(self.path.join(FILES))
     }
 
@@ -273,7 +302,7 @@ fn try_lock(folder: &Path) -> io::Result<Option<File>> {
 
 /// The notes go first, so that half a folder is never resumed from, and the lock goes last.
 fn remove(folder: &Path) {
-    for name in [NOTES, "next", OPEN_FILES, UNREAD_OUTPUT, WATCHDOG, FILES, LOCK] {
+    for name in [NOTES, "next", OPEN_FILES, UNREAD_OUTPUT, WATCHDOG, FILES, VIEW, LOCK] {
         let path = folder.join(name);
         let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
     }

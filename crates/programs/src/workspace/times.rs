@@ -15,9 +15,9 @@ const ORDERED_MAX: usize = 256;
 const TICK_MILLIS_MAX: u32 = 12;
 
 /// The indices of `paths`, oldest first. Among equals `step-9` precedes `step-10`.
-pub(super) fn order(root: &Path, paths: &[String]) -> Vec<u32> {
+pub(super) fn order(locate: impl Fn(&str) -> PathBuf, paths: &[String]) -> Vec<u32> {
     let age = |(index, path): (usize, &String)| {
-        let modified = fs::symlink_metadata(root.join(path)).and_then(|it| it.modified()).ok();
+        let modified = fs::symlink_metadata(locate(path)).and_then(|it| it.modified()).ok();
         (modified, path.len(), index)
     };
     let mut ages: Vec<_> = paths.iter().enumerate().map(age).collect();
@@ -33,14 +33,14 @@ pub(super) struct Times(Vec<(PathBuf, i64)>);
 
 impl Times {
     /// What `order` lacks counts as older, and is ordered by name.
-    pub(super) fn new(root: &Path, paths: &[String], order: &[u32]) -> Self {
+    pub(super) fn new(locate: impl Fn(&str) -> PathBuf, paths: &[String], order: &[u32]) -> Self {
         let mut all: Vec<(u32, &String)> = (0..).zip(paths).collect();
         all.sort_by_cached_key(|(index, path)| {
             (order.iter().position(|it| it == index), path.len())
         });
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
         let seconds = now - 1 - all.len() as i64..;
-        Self(all.into_iter().map(|(_, path)| root.join(path)).zip(seconds).collect())
+        Self(all.into_iter().map(|(_, path)| locate(path)).zip(seconds).collect())
     }
 
     pub(super) fn apply(&self) -> io::Result<()> {

@@ -1,0 +1,128 @@
+//! The files of a trial that the user expects in the project: trackers' stores, TensorBoard's events, and paths
+//! that are named after the trial. Later processes of the study do not see the last two.
+
+use super::{OwnFiles, mirror};
+use crate::Job;
+use crate::listing::{entry_of, prefixes};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use wallaby_core::workload::ProgramKind;
+
+/// The folders in which MLflow, Weights & Biases, Aim, Comet, Neptune and SwanLab keep all runs.
+pub(super) const TRACKERS: [&str; 7] =
+    ["mlruns", "mlartifacts", "wandb", ".aim", ".cometml-runs", ".neptune", "swanlog"];
+
+/// A number beside one of these words counts something else than trials.
+const SERIES: [&str; 10] =
+    ["epoch", "ep", "step", "iter", "checkpoint", "ckpt", "version", "fold", "rank", "seed"];
+
+#[derive(Debug, Default)]
+pub(super) struct Outputs {
+    /// The topmost new entries that have been published.
+    pub(super) published: BTreeSet<String>,
+    /// Has them one per line, for the run's next start.
+    list: Option<PathBuf>,
+    command: String,
+    /// Whether the program may know its trial's number.
+    is_numbered: bool,
+}
+
+impl Outputs {
+    pub(super) fn load(job: &Job<'_>) -> Self {
+        let list = job.hosting.outputs.clone();
+        let lines = list.iter().flat_map(fs::read_to_string).collect::<String>();
+        let command = job.code(ProgramKind::Command).to_owned();
+        let asks = |text: &str| text.contains("WALLABY_TRIAL") || text.contains("context()");
+        Self {
+            published: lines.lines().filter(|it| crate::is_inside(it)).map(Into::into).collect(),
+            is_numbered: command.is_empty() || command.contains("{trial}") || job.mentions(asks),
+            list,
+            command,
+        }
+    }
+
+    /// Puts what the trial has written so far in the project. With its number, its process has ended.
+    pub(super) fn publish(&mut self, files: &OwnFiles, trial: Option<u32>) {
+        for store in TRACKERS.iter().filter(|it| !files.root.join(it).is_symlink()) {
+            link_tree(&files.root.join(store), &files.project.join(store));
+        }
+        let own = files.list();
+        let is_named = |name: &str| trial.is_some_and(|it| self.is_named_after(it, name));
+        let is_output = |path: &&String| path.contains("tfevents") || path.split('/').any(is_named);
+        for path in own.0.keys().filter(is_output).collect::<Vec<_>>() {
+            let target = files.project.join(path);
+            let is_gone = |it: &&str| files.project.join(it).symlink_metadata().is_err();
+            let is_hidden = prefixes(path).any(|it| self.published.contains(it));
+            if let Some(entry) = prefixes(path).find(is_gone).filter(|_| !is_hidden) {
+                self.add(entry);
+            }
+            let _ = target.parent().map(fs::create_dir_all);
+            link_tree(&files.root.join(path), &target);
+        }
+    }
+
+    fn add(&mut self, entry: &str) {
+        self.published.insert(entry.to_owned());
+        if let Some(list) = &self.list {
+            let file = File::options().append(true).create(true).open(list);
+            let _ = file.and_then(|mut it| it.write_all(format!("{entry}\n").as_bytes()));
+        }
+    }
+
+    /// For the name of a file or folder, such as `3`, `trial_03` or `model-3.pt`.
+    fn is_named_after(&self, trial: u32, name: &str) -> bool {
+        let parts = self.command.split([' ', '/', '=', '"', '\'']).filter(|it| *it != "{trial}");
+        let mut patterns = parts.filter(|it| it.contains("{trial}"));
+        let stem = name.split('.').next().unwrap_or(name).to_lowercase();
+        let words = || stem.split(['-', '_', '=']);
+        let is_number = |word: &str| {
+            word.trim_start_matches("trial").trim_start_matches("run").parse() == Ok(trial)
+        };
+        patterns.any(|it| it.replace("{trial}", &trial.to_string()) == name)
+            || self.is_numbered && words().any(is_number) && !words().any(|it| SERIES.contains(&it))
+    }
+}
+
+/// Adds a file or folder to `target`. With hard links, a log that grows does so in both places. The trial's result
+/// does not depend on it, so what cannot be written is left out.
+pub(super) fn link_tree(source: &Path, target: &Path) {
+    let Ok(about) = source.symlink_metadata() else { return };
+    if about.is_dir() {
+        let _ = fs::create_dir_all(target);
+        for entry in fs::read_dir(source).into_iter().flatten().flatten() {
+            link_tree(&entry.path(), &target.join(entry.file_name()));
+        }
+    } else if !target.symlink_metadata().is_ok_and(|it| entry_of(&it) == entry_of(&about)) {
+        let next = wallaby_util::atomic_file::temporary_path(target);
+        let linked = match about.file_type() {
+            kind if kind.is_symlink() => fs::read_link(source).and_then(|it| symlink(it, &next)),
+            kind if kind.is_file() => {
+                fs::hard_link(source, &next).or_else(|_| mirror::copy(source, &next).map(drop))
+            }
+            _ => Err(io::ErrorKind::Unsupported.into()),
+        };
+        let _ = linked.and_then(|()| fs::rename(&next, target));
+        let _ = fs::remove_file(next);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_trials_number_names_an_output() {
+        let command = "train --id {trial} --save=ckpt_{trial}.pt".to_owned();
+        let outputs = Outputs { command, is_numbered: true, ..Outputs::default() };
+        for name in ["5", "trial_05", "run5", "model-5.pt", "5_lr0.1", "ckpt_5.pt"] {
+            assert!(outputs.is_named_after(5, name), "{name}");
+        }
+        for name in ["15", "model.h5", "epoch_5.pt", "checkpoint-5", "lr0.5", "yolov5.pt"] {
+            assert!(!outputs.is_named_after(5, name), "{name}");
+        }
+        assert!(!Outputs::default().is_named_after(5, "5"));
+    }
+}
