@@ -104,3 +104,38 @@ fn only_its_own_exit_shows_a_programs_end_and_the_longest_trial_predicts_it() {
         run.finish(number, ProgramOutput { exit, ..ProgramOutput::default() });
     }
 }
+
+#[test]
+fn only_an_epoch_with_a_model_ranks_a_program_that_saves_models() {
+    // The epochs with a save, whether it comes at the exit and is the best model, and the epoch that ranks.
+    for (saved, at_exit, expected) in [
+        (&[][..], None, 2),
+        (&[3, 4], None, 3),
+        (&[1], None, 2),
+        (&[], Some(false), 4),
+        (&[], Some(true), 2),
+    ] {
+        let mut run = Run::with_epochs(*crate::spec::EPOCHS.end());
+        let direction = run.0.engine.study().creation.spec.objective.direction;
+        for (epoch, cost) in (1..).zip([0.9, 0.1, 0.5, 0.7]) {
+            let output = ProgramOutput {
+                lacks_model: (!saved.contains(&epoch)).then_some(true),
+                saves_models: saved.iter().any(|it| (2..=epoch).contains(it)).then_some(true),
+                ..run.report(direction.cost(cost))
+            };
+            run.finish(epoch, output);
+        }
+        let exit = ProgramOutput {
+            exit: Some(Exit { early: true, ..Exit::default() }),
+            completes_epoch: at_exit.map(|_| true),
+            saves_models: at_exit.map(|_| true),
+            has_final_best: at_exit.filter(|is_best| *is_best),
+            ..ProgramOutput::default()
+        };
+        run.finish(5, exit);
+        let best = run.trial().best.unwrap();
+        let state = Digest([at_exit.map_or(expected, |_| 5); 32]);
+        assert_eq!((best.epoch.0, best.state), (expected.into(), state), "{saved:?} {at_exit:?}");
+        assert!(!best.is_provisional && run.trial().lasting().any(|it| it.state == state));
+    }
+}

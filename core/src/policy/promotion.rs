@@ -252,6 +252,10 @@ impl Planner<'_> {
                 return Step::Resume(paused.trial, leg);
             }
         }
+        let challenger = leader.and_then(|it| blind::challenger(self.study, self.view, it));
+        if let Some(paused) = rungs.paused.iter().find(|it| Some(it.trial) == challenger) {
+            return Step::Resume(paused.trial, self.leg(paused.epoch, None));
+        }
         rungs.paused.last().map_or(Step::End, |it| Step::Prune(it.trial))
     }
 }
