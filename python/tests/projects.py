@@ -18,6 +18,9 @@ from wallaby.process import program
 
 
 class Project(unittest.TestCase):
+    #: What comes before each command, to run it with other privileges.
+    launcher = ()
+
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
@@ -37,7 +40,7 @@ class Project(unittest.TestCase):
         return path
 
     def call(self, *arguments):
-        command = [program(), *map(str, arguments)]
+        command = [*self.launcher, program(), *map(str, arguments)]
         options = {"capture_output": True, "text": True, "timeout": 540}
         return subprocess.run(command, cwd=self.project, env=self.environment, **options)
 

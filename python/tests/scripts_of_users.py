@@ -33,7 +33,8 @@ class UserProject(Project):
         """Runs the text as `search.py`, and returns all that it has printed."""
         self.write("search.py", "\n".join(map(textwrap.dedent, parts)))
         options: dict[str, Any] = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
-        done = subprocess.run([sys.executable, *arguments], cwd=self.project, env=self.environment, **options)
+        command = [*self.launcher, sys.executable, *arguments]
+        done = subprocess.run(command, cwd=self.project, env=self.environment, **options)
         self.assertEqual(done.returncode, 0, done.stdout)
         return str(done.stdout)
 

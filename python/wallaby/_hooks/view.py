@@ -76,19 +76,25 @@ class _AcrossMounts:
 
 
 class _Downloads:
-    """Records the paths that are written within a function that downloads or unpacks."""
+    """Records the paths written within a function that downloads or unpacks, and those that are read back."""
 
     def __init__(self) -> None:
         self._view = os.path.join(os.environ.get("WALLABY_MIRROR") or os.environ["WALLABY_PROJECT"], "")
         self._journal = os.environ["WALLABY_FETCHED"]
         self._fetched: set[str | None] = set()
+        self._unread: set[str] = set()
 
     def handle(self, event: str, arguments: tuple[Any, ...]) -> None:
-        if event == "open" and not arguments[2] & (os.O_WRONLY | os.O_RDWR):
-            return
-        name = absolute(arguments[0 if event == "open" else 1])
+        is_read = event == "open" and not arguments[2] & (os.O_WRONLY | os.O_RDWR)
+        name = absolute(arguments[0 if event == "open" else 1]) if self._unread or not is_read else None
         if not name or not name.startswith(self._view):
             return
+        if is_read:
+            if name in self._unread:
+                self._unread.discard(name)
+                self._record("r", name)
+            return
+        self._unread.add(name)
         is_renamed = event != "open" and absolute(arguments[0]) in self._fetched
         if is_renamed or _is_fetching(sys._getframe()):
             self._fetched.add(name)

@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::Instant;
-use wallaby_contract::folder::{Listing, is_log};
+use std::time::{Duration, Instant};
+use wallaby_contract::folder::{CLOCK_TICK, Listing, is_log};
 use wallaby_core::value::Config;
 
 /// Copies the entries to the project `$0`, and then gives them all their names at once.
@@ -80,15 +80,16 @@ struct NewEntry {
     files: Listing,
     is_fetched: bool,
     /// When one of its files was last read for the first time, and when one was last changed.
-    read: Option<(i64, i64)>,
-    changed: (i64, i64),
+    read: Option<Duration>,
+    changed: Duration,
 }
 
 /// A trial before its first report.
 #[derive(Debug)]
 pub(super) struct Setup {
     project: Arc<SharedProject>,
-    /// Has the paths that Python has fetched (`+`) or then overwritten (`-`), each ended by a null byte.
+    /// Has the paths that Python has fetched (`+`), then overwritten (`-`), or written and read (`r`). Each
+    /// ends with a null byte.
     pub(super) journal: PathBuf,
     began: Instant,
 }
@@ -122,8 +123,13 @@ impl Setup {
     fn new_entries(&self, files: &OwnFiles, open: &BTreeSet<String>) -> BTreeMap<String, NewEntry> {
         let journal = open_no_follow(CWD, &self.journal).map(File::from);
         let journal = journal.and_then(std::io::read_to_string).unwrap_or_default();
-        let signs = journal.split('\0').filter_map(|it| it.split_at_checked(1));
-        let fetched: BTreeMap<&str, bool> = signs.map(|(sign, path)| (path, sign == "+")).collect();
+        let (mut fetched, mut opened) = (BTreeMap::new(), BTreeSet::new());
+        for (sign, path) in journal.split('\0').filter_map(|it| it.split_at_checked(1)) {
+            match sign {
+                "r" => drop(opened.insert(path)),
+                _ => drop(fetched.insert(path, sign == "+")),
+            }
+        }
         let evidence = locked(&self.project.data_sets.evidence);
         // Another trial may have shared the same entry since this one started.
         let is_new = |path: &&str| {
@@ -137,10 +143,12 @@ impl Setup {
             unfinished.extend(open.contains(&format!("{PREFIX}/{path}")).then(|| top.clone()));
             let new =
                 all.entry(top).or_insert(NewEntry { is_fetched: true, ..NewEntry::default() });
-            let accessed = (about.atime(), about.atime_nsec());
-            new.read =
-                new.read.max((accessed > (about.mtime(), about.mtime_nsec())).then_some(accessed));
-            new.changed = new.changed.max((about.ctime(), about.ctime_nsec()));
+            let accessed = Duration::new(about.atime().max(0) as u64, about.atime_nsec() as u32);
+            let changed = Duration::new(about.ctime().max(0) as u64, about.ctime_nsec() as u32);
+            // The times miss a read within the tick of the write.
+            let at_once = opened.contains(path.as_str()).then_some(changed + CLOCK_TICK);
+            new.read = new.read.max((accessed > changed).then_some(accessed).or(at_once));
+            new.changed = new.changed.max(changed);
             new.is_fetched &=
                 prefixes(&path).filter_map(|it| fetched.get(it)).last() == Some(&true);
             new.files.0.insert(path, entry);

@@ -1,5 +1,6 @@
-//! The files of a trial that the user expects in the project: trackers' stores, TensorBoard's events, and paths
-//! that are named after the trial. Later processes of the study do not see the last two.
+//! The files of a trial that the user expects in the project: trackers' stores, and paths that no other trial
+//! has. Those are TensorBoard's events, and what is named by a UUID or the trial's number. Later processes of the
+//! study see only the trackers' stores.
 
 use super::{OwnFiles, mirror};
 use crate::Job;
@@ -50,7 +51,8 @@ impl Outputs {
             link_tree(&files.root.join(store), &files.project.join(store));
         }
         let own = files.list();
-        let is_named = |name: &str| trial.is_some_and(|it| self.is_named_after(it, name));
+        let is_named =
+            |name: &str| trial.is_some_and(|it| has_uuid(name) || self.is_named_after(it, name));
         let is_output = |path: &&String| path.contains("tfevents") || path.split('/').any(is_named);
         for path in own.0.keys().filter(is_output).collect::<Vec<_>>() {
             let target = files.project.join(path);
@@ -84,6 +86,13 @@ impl Outputs {
         patterns.any(|it| it.replace("{trial}", &trial.to_string()) == name)
             || self.is_numbered && words().any(is_number) && !words().any(|it| SERIES.contains(&it))
     }
+}
+
+/// Whether a name starts with a random UUID, with or without its hyphens.
+fn has_uuid(name: &str) -> bool {
+    let digits: Vec<u8> =
+        name.bytes().filter(|it| *it != b'-').take_while(u8::is_ascii_hexdigit).collect();
+    digits.len() == 32 && digits[12] == b'4' && b"89ab".contains(&digits[16])
 }
 
 /// Adds a file or folder to `target`. With hard links, a log that grows does so in both places. The trial's result

@@ -105,6 +105,8 @@ impl Overlay {
         // In a user namespace, an overlay cannot copy the files of others, and root could not read them.
         let about = fs::metadata(project)?;
         let may_map = user != 0 && (about.uid(), about.gid()) == (user, group);
+        // An absolute path would lead through the overlay.
+        let work = work.strip_prefix(project).unwrap_or(&work);
         let locked = ["work", "work/incompat", "work/incompat/volatile"];
         Ok(Self(Arc::new(Steps {
             project: text(project)?,

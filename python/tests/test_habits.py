@@ -1,0 +1,119 @@
+"""Generates training scripts from common habits, and compares their default studies with plain runs.
+
+WALLABY_HABITS=FIRST:COUNT selects other seeds.
+"""
+
+import collections
+import json
+import os
+import random
+import subprocess
+import sys
+
+import pytest
+from scripts_of_users import UserProject
+
+EPOCHS = 6
+HABITS = {
+    "report": [
+        "print(f'epoch {epoch}: val_loss={value}')",
+        "print(f'iter {50 * epoch} | val_loss {value}')",
+        "print(json.dumps({'epoch': epoch, 'val_loss': value}))",
+    ],
+    "before": ["pass", "report(0, 2.0)", "(place / 'config.json').write_text(str(rate))"],
+    "place": [
+        "place = Path(__file__).parent",
+        "place = Path('outputs/latest'); place.mkdir(parents=True)",
+        "place = Path('out', sys.argv[2]); place.mkdir(parents=True)",
+        "place = Path(os.environ.get('WALLABY_FOLDER', '.'))",
+    ],
+    "save": [
+        "save('last.pt')",
+        "value == lowest and save('best.pt')",
+        "epoch % 4 == 2 and save(f'epoch-{epoch}.pt')",
+        f"epoch == {EPOCHS} and save('final.pt')",
+        "pass",
+    ],
+    "write": ["path.write_text(text)", "next = Path(tempfile.mktemp()); next.write_text(text); next.replace(path)"],
+    "order": ["report(epoch, value); checkpoint()", "checkpoint(); report(epoch, value)"],
+    "after": [
+        "pass",
+        "(place / 'loss.png').write_text('plot')",
+        "value = lowest; list(place.glob('*.pt')) or save('best.pt')",
+    ],
+}
+SCRIPT = """
+import json, os, sys, tempfile, time
+from pathlib import Path
+rate, lowest = float(sys.argv[1]), 9
+{place}
+def report(epoch, value): {report}
+def save(name):
+    path, text = place / name, str(value)
+    {write}
+def checkpoint(): {save}
+{before}
+for epoch in range(1, %d):
+    time.sleep(float(os.environ["EPOCH_SECONDS"]))
+    value = round(abs(rate - 0.3) + 1 / epoch + 0.1 * epoch, 6); lowest = min(lowest, value)
+    with open(os.environ["TRAINED"], "a") as log: print(json.dumps([rate, epoch, value]), file=log)
+    {order}
+{after}
+""" % (EPOCHS + 1)
+
+FIRST, COUNT = map(int, os.environ.get("WALLABY_HABITS", "0:6").split(":"))
+
+
+@pytest.fixture
+def user():
+    project = UserProject()
+    project.setUp()
+    yield project
+    project.doCleanups()
+
+
+@pytest.mark.parametrize("seed", range(FIRST, FIRST + COUNT))
+def test_a_study_equals_its_plain_runs(user, seed):
+    draw = random.Random(seed)
+    script = user.write("train.py", SCRIPT.format(**{name: draw.choice(it) for name, it in HABITS.items()}))
+    user.environment.update(EPOCH_SECONDS="0.3", TRAINED=str(user.root / "trained"))
+    said = script.read_text() + user.study(
+        {"command": f"{sys.executable} train.py {{x}} {{trial}}"},
+        search={"space": {"x": {"low": 0.01, "high": 1.0}}},
+        objective={"metric": "val_loss"},
+        budget={"trainings": 3},
+    )
+    trials = user.json("trials", user.run_folder())
+    assert {it["end"] for it in trials} <= {"completed", "stopped"}, said
+    trained = [json.loads(line) for line in (user.root / "trained").read_text().splitlines()]
+    assert set(collections.Counter((rate, epoch) for rate, epoch, _ in trained).values()) == {1}, said
+    for trial in trials:
+        assert trial["objective"] in [value for rate, _, value in trained if rate == trial["config.x"]], said
+
+    winner, alone = trials[0], user.root / "alone"
+    alone.mkdir()
+    (alone / "train.py").write_text(script.read_text())
+    variables = {"EPOCH_SECONDS": "0", "TRAINED": os.devnull, "TMPDIR": str(alone)}
+    command = [sys.executable, "train.py", str(winner["config.x"]), "0"]
+    subprocess.run(command, cwd=alone, env=variables, check=True, capture_output=True)
+    assert winner["end"] == "completed", said
+    if list(alone.rglob("*.pt")):
+        kept = [float(it.read_text()) for it in (user.run_folder() / "best/files").rglob("*.pt")]
+        assert winner["objective"] in kept, said
+
+
+def test_trials_are_compared_at_the_epoch_that_they_print(user):
+    """A smaller batch reports more often, so it is behind after equally many reports, and better in the end."""
+    user.write("train.py", """
+        import sys
+        batch, reports = int(sys.argv[1]), 240 // int(sys.argv[1])
+        for report in range(1, reports + 1):
+            done = report / reports
+            print({"epoch": round(2 * done, 3), "loss": round(batch / 500 + float(sys.argv[2]) + 3 * (1 - done), 4)})
+    """)  # fmt: skip
+    said = user.study(
+        {"command": f"{sys.executable} train.py {{batch}} {{x}}"},
+        search={"space": {"batch": [10, 20, 40, 80], "x": {"low": 0.001, "high": 0.01}}},
+        budget={"trainings": 8},
+    )
+    assert user.json("best", user.run_folder())["config"]["batch"] == 10, said
