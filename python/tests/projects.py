@@ -39,6 +39,12 @@ class Project(unittest.TestCase):
         path.write_text(textwrap.dedent(text))
         return path
 
+    def share(self, *names):
+        """Makes these files links to places outside the project, so that all trials and the test share them."""
+        (self.root / "shared").mkdir(exist_ok=True)
+        for name in names:
+            (self.project / name).symlink_to(self.root / "shared" / name)
+
     def call(self, *arguments):
         command = [*self.launcher, program(), *map(str, arguments)]
         options = {"capture_output": True, "text": True, "timeout": 540}

@@ -54,6 +54,7 @@ class FirstHour(UserProject):
         self.assertEqual(said.count("return config['wieght']"), 1, said)
 
     def test_the_traceback_and_the_states_of_trials_are_shown_while_the_study_runs(self):
+        self.share("waits", "go")
         self.write(
             "train.py",
             """
@@ -169,6 +170,7 @@ def objective(config):
         """)
 
     def test_an_interrupt_stops_a_long_epoch_and_counts_as_no_failure(self):
+        self.share("again")
         self.write("train.sh", '[ -e again ] || { touch again; kill -INT "$(cat pid)"; sleep 600; }; echo loss=1')
         self.write("study.toml", 'model.command = "sh train.sh"\nobjective.metric = "loss"\nbudget.trials = 1\n')
         said = self.script("""

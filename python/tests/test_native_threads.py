@@ -194,6 +194,7 @@ class NativeThreads(UserProject):
         self.assertEqual((self.project / "imports").read_text(), "\n" * 4)
 
     def test_the_study_outlives_the_new_process_and_leaves_none(self) -> None:
+        self.share("servers")
         script = """
         import signal, time
         def objective(config):

@@ -315,7 +315,7 @@ class Page(unittest.TestCase):
         )
         (self.folder / "two.toml").write_text(
             'model.command = "sh train.sh {x}"\nsearch.space.x = [1, 2]\nobjective.metric = "loss"\n'
-            "budget.epochs = 3\nrun.slots = 1\n"
+            "budget.epochs = 3\nrun.slots = 1\ncode.working_directory = 'shared'\n"
         )
         self.begin("run", "two.toml", "--json").stdout.readline()
         self.serve()

@@ -64,6 +64,10 @@ wallaby.run(Model, data="shards/a", space={"x": [1]}, trials=1, epochs=int(sys.a
 
 @unittest.skipUnless(sys.platform == "linux", "trials are forks of the caller only on Linux")
 class PythonHost(Project):
+    def setUp(self) -> None:
+        super().setUp()
+        self.share("began-2", "go")
+
     def start_script(self, *arguments: object) -> "subprocess.Popen[bytes]":
         with open(self.root / "script.log", "w") as log:
             command = [sys.executable, "script.py", *map(str, arguments)]

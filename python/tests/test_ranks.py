@@ -11,7 +11,7 @@ from meeting import meet
 
 def train(rank, x, mode):
     distributed.init_process_group("gloo", rank=rank, world_size=2)
-    open(f"process-{os.getpid()}", "w").close()
+    open(f"../process-{os.getpid()}", "w").close()
     meet("joined")
     for epoch in range(3):
         total = torch.tensor(float(x))
@@ -86,12 +86,13 @@ class Ranks(UserProject):
         command, search = f"{TORCHRUN} train.py {{x}} report", {"policy": "halving"}
         said = self.study({"command": command}, budget={"epochs": 3}, search=search)
         self.assertEqual((self.column("objective"), self.column("epochs")), ([2, 4], [3, 1]), said)
-        processes = [file.name.partition("-")[2] for file in self.project.glob("process-*")]
+        processes = [file.name.partition("-")[2] for file in self.root.glob("process-*")]
         self.assertEqual(len(processes), 4)
         self.assertEqual([it for it in processes if pathlib.Path("/proc", it, "exe").exists()], [])
 
     def test_ranks_that_time_out_at_a_rung_start_again(self) -> None:
         self.write("train.py", IMPATIENT)
+        self.share("timed-out")
         command, search = f"{TORCHRUN} train.py {{x}}", {"policy": "halving"}
         said = self.study({"command": command, "resumes": False}, budget={"epochs": 3}, search=search)
         self.assertEqual((self.column("objective"), self.column("epochs")), ([1, 2], [3, 1]), said)

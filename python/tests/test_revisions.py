@@ -76,6 +76,7 @@ class Edits(Project):
 
     def start_waiting(self):
         self.write("train.py", WAITING)
+        self.share("waiting", "go")
         self.write("study.toml", WITHOUT_RESUMING + "\n[budget]\nepochs = 3\n[run]\nslots = 1\n")
         command = [program(), "run", "study.toml", "--run", "run", "--plain"]
         options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}

@@ -111,6 +111,7 @@ class StoredCode(Scripts):
             "    while not os.path.exists('go'):\n        time.sleep(0.05)\n"
             "    return int(sys.prefix == PREFIX)"
         )
+        self.share("began", "go")
         self.write("script.py", PRELUDE + script + CALL.replace("trials=1", "trials=3, slots=1"))
         log = self.root / "script.log"
         with log.open("w") as file:

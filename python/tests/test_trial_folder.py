@@ -246,6 +246,10 @@ LOSSES = [0.9, 0.3, 0.5, 0.7]
 class Script(Project):
     settings = ()
 
+    def setUp(self):
+        super().setUp()
+        self.share("halted", "starts.log", "ended", "held", "killed")
+
     def flags(self):
         return [f"--set={it}" for it in self.settings]
 

@@ -22,6 +22,8 @@ fn example(name: &str) -> String {
 }
 
 const COMMAND: &str = "model.command = 'python3 train.py {x}'";
+/// For scripts that the test watches, or steers, through files in the project.
+const SHARED: &str = "code.working_directory = 'shared'";
 const FUNCTION: &str = "model.function = 'train.py:objective'";
 
 /// A sandbox with `train.py`, and a `study.toml` of dotted keys that minimises `loss`.

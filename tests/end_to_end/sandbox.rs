@@ -4,6 +4,7 @@
 use crate::process::{Finished, Invocation};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use tempfile::TempDir;
 use wallaby::wallaby_core::seed::Seed;
 
@@ -36,12 +37,12 @@ slots = 2
 "#;
 
 /// A temporary folder, removed on drop.
-pub(crate) struct Sandbox(TempDir);
+pub(crate) struct Sandbox(TempDir, OnceLock<TempDir>);
 
 impl Sandbox {
     /// A sandbox with `study.toml`, and its data in `classes.csv`.
     pub(crate) fn new() -> Self {
-        let sandbox = Self(TempDir::with_prefix("wallaby-").unwrap());
+        let sandbox = Self(TempDir::with_prefix("wallaby-").unwrap(), OnceLock::new());
         sandbox.write("study.toml", STUDY);
         sandbox.write("classes.csv", classes(200));
         sandbox
@@ -68,6 +69,14 @@ impl Sandbox {
         let path = self.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
+    }
+
+    /// Makes a file a link to a place outside the sandbox, so that all trials and the test share it.
+    pub(crate) fn share(&self, name: &str) {
+        let outside = self.1.get_or_init(|| TempDir::with_prefix("wallaby-").unwrap());
+        let (link, target) = (self.path(name), outside.path().join(name));
+        let _ = fs::rename(&link, &target);
+        std::os::unix::fs::symlink(target, link).unwrap();
     }
 
     /// The text of a file.

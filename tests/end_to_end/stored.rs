@@ -37,6 +37,7 @@ fn unpack_fixture(name: &str) -> Sandbox {
     let file = File::open(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
     let sandbox = Sandbox::new();
     tar::Archive::new(flate2::read::GzDecoder::new(file)).unpack(sandbox.path("")).unwrap();
+    sandbox.share("trained.log");
     sandbox
 }
 

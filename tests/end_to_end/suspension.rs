@@ -43,6 +43,9 @@ fn project(setup: &str, report: &str) -> Sandbox {
     let script = SCRIPT.replace("SETUP", &format!("{import}{setup}")).replace("REPORT", report);
     sandbox.write("train.py", script);
     sandbox.write("study.toml", STUDY);
+    for name in ["events", "lock", "port"] {
+        sandbox.share(name);
+    }
     sandbox
 }
 

@@ -64,7 +64,8 @@ impl Trial {
         ];
         let config = config.map(|(name, value)| (name.to_owned(), value.into())).into();
         let machine = Some(Machine::new(Default::default(), 0, None));
-        let spec = Some(ProgramSpec::default());
+        // The tests watch their programs through files in the working directory.
+        let spec = Some(ProgramSpec { private_directory: Some(false), ..ProgramSpec::default() });
         let hosting =
             Hosting { metrics: vec!["loss".to_owned()], machine, spec, ..Hosting::default() };
         Self { kind: ProgramKind::Command, config, hosting, folder, epochs, state: None }

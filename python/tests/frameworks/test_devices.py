@@ -23,7 +23,7 @@ class Model(lightning.LightningModule):
     def training_step(self, batch):
         return self.net(batch).sum()
     def on_train_epoch_end(self):
-        open(f"process-{os.getpid()}", "w").close()
+        open(f"../process-{os.getpid()}", "w").close()
         meet("joined")
         loss = self.all_gather(torch.tensor(float(self.hparams.x))).sum().item() + self.current_epoch
         self.log("loss", loss)
@@ -112,7 +112,7 @@ class Devices(UserProject):
         self.write("train.py", LIGHTNING)
         said = self.study(FUNCTION, budget={"epochs": 3}, search={"policy": "halving"})
         self.assertEqual(self.column("epochs"), [3, 1], said)
-        processes = [file.name.partition("-")[2] for file in self.project.glob("process-*")]
+        processes = [file.name.partition("-")[2] for file in self.root.glob("process-*")]
         self.assertEqual(len(processes), 4)
         self.assertEqual([it for it in processes if pathlib.Path("/proc", it, "exe").exists()], [])
 

@@ -33,6 +33,7 @@ class Frameworks(unittest.TestCase):
         for old in pathlib.Path().glob("truth-*"):
             old.unlink()
         command = f"{sys.executable} {launcher} {SCRIPTS} {name} {{lr}} {mode}"
+        more["settings"] = {"code.working_directory": "shared", **more.get("settings", {})}
         return wallaby.run(command, space={"lr": rates}, metric=metric, epochs=epochs, slots=1, **more)
 
     def test_printed_metrics_are_those_that_the_library_computed(self):

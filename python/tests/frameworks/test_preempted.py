@@ -75,6 +75,7 @@ note("end", trainer.model.weight.item())
 STUDY = f"""
 model = {{ command = "{sys.executable} train.py", resumes = "latest" }}
 objective.metric = "eval_loss"
+code.working_directory = "shared"
 budget = {{ trials = 1, grace_period = "2m", progress = {{ name = "step", every = 3, total = 18 }} }}
 """
 

@@ -49,6 +49,7 @@ class Resuming(Project):
     def compare(self, loader, trainer):
         self.write("train.py", LIGHTNING % (loader, trainer))
         subprocess.run([sys.executable, "train.py", "plain"], cwd=self.project, check=True)
+        self.share("killed.log")
         self.wallaby("run", self.write("study.toml", STUDY))
         plain, killed = ((self.project / f"{it}.log").read_text().splitlines() for it in ("plain", "killed"))
         self.assertEqual((killed, len(plain)), (plain, 8))

@@ -6,7 +6,8 @@ use super::*;
 fn an_edited_module_pauses_the_study_unless_it_runs_from_a_snapshot() {
     let script = "import net\nif sys.argv[1] == '2' and 'EDIT' in os.environ: open(os.environ['EDIT'], 'w').write('SCALE = 1')\n\
                   print('loss:', net.SCALE * int(sys.argv[1]))";
-    let sandbox = project(COMMAND, &["search.space.x = [1, 2, 3]", "run.slots = 1"], script);
+    let sandbox =
+        project(COMMAND, &["search.space.x = [1, 2, 3]", "run.slots = 1", SHARED], script);
     let edited = |extra: &[&str]| {
         let run = sandbox.wallaby(&[&["run", "study.toml", "--run"], extra].concat());
         run.env("EDIT", sandbox.path("net.py").to_str().unwrap()).finish()

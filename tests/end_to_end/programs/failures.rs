@@ -7,7 +7,7 @@ use serde_json::json;
 fn a_kill_is_retried_by_itself_and_errors_are_grouped_and_retried_on_request() {
     let script = "x = sys.argv[1]\nif not os.path.exists(x):\n    open(x, 'w')\n    \
                   if x == '3': os.kill(os.getpid(), 9)\n    raise OSError(f'server {x} is down')\nprint('loss:', x)";
-    let sandbox = project(COMMAND, &["search.space.x = [1, 2, 3]"], script);
+    let sandbox = project(COMMAND, &["search.space.x = [1, 2, 3]", SHARED], script);
     run(&sandbox, "run", &[])
         .expect(0)
         .expect_stderr("2 trials failed")
@@ -55,7 +55,7 @@ fn a_program_that_exits_cleanly_on_sigterm_has_not_completed() {
     let script = "def leave(*_):\n    time.sleep(0.3)\n    open('saved', 'w')\n    print('loss: 0')\n    sys.exit(0)\n\
                   signal.signal(signal.SIGTERM, leave)\nprint('loss: 2')\n\
                   while not os.path.exists('saved'): time.sleep(0.1)\nprint('loss: 1')";
-    let sandbox = project(COMMAND, &["search.space.x = [1]", "budget.epochs = 2"], script);
+    let sandbox = project(COMMAND, &["search.space.x = [1]", "budget.epochs = 2", SHARED], script);
     let mut first = sandbox.wallaby(&["run", "study.toml", "--run", "run", "--json"]).start();
     first.await_event("epoch_finished");
     first.signal("TERM");

@@ -61,7 +61,7 @@ fn discovered_gpus_are_divided_as_requested() {
 #[test]
 fn no_trial_shares_a_gpu_and_only_a_pause_with_a_lock_repeats_epochs() {
     for policy in ["none", "asha", "median", "halving"] {
-        let sandbox = project(COMMAND, &NINE, EXCLUSIVE);
+        let sandbox = project(COMMAND, &[NINE[0], NINE[1], SHARED], EXCLUSIVE);
         let run = sandbox.wallaby(&[
             "run",
             "study.toml",

@@ -187,6 +187,9 @@ fn runs_of_format_12_are_read_and_an_upgraded_one_is_not_upgraded_again() {
     assert_resumes_at(&sandbox, "open", 6);
     assert!(super::runs::record_formats(&sandbox, "runs/restarted-1").contains(&12));
     assert_matches_fixture(&sandbox, "restarted-1", "runs/restarted-1");
+    assert_matches_fixture(&sandbox, "private-1", "runs/private-1");
+    succeed(&sandbox, "weights runs/private-1 0 --files winner");
+    assert_eq!(sandbox.read("winner/model.pt"), "3\n");
     assert_matches_fixture(&sandbox, "upgraded-1", "runs/upgraded-1");
     succeed(&sandbox, "extend runs/upgraded-1 --trials +1");
     assert_eq!(super::upgrades(&sandbox, "runs/upgraded-1"), 1);

@@ -56,7 +56,8 @@ pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listin
                 Ok(it) if it.is_file() => files.push((name, entry_of(&it))),
                 // Such as `latest -> out/last.pt`, which must lead to the trial's own file.
                 Ok(it) if it.is_symlink() => {
-                    let target = fs::read_link(entry.path())?;
+                    let target =
+                        entry.path().canonicalize().or_else(|_| fs::read_link(entry.path()))?;
                     let target =
                         target.strip_prefix(project).map_or(target.clone(), |it| root.join(it));
                     symlink(target, root.join(&name))?;
