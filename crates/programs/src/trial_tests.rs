@@ -201,7 +201,7 @@ fn a_cancelled_program_gets_sigterm_and_time_and_then_nothing_is_left() {
     let command = "trap 'sleep 0.1; echo yes > saved; exit' TERM; \
                    env -i setsid sh -c 'trap \"\" TERM; echo $$ > pid; touch stop; exec sleep 1000' & wait";
     let mut trial = Trial::command(command, 1);
-    trial.hosting.spec = Some(ProgramSpec { grace_seconds: Some(3), ..ProgramSpec::default() });
+    trial.hosting.spec.as_mut().unwrap().grace_seconds = Some(3);
     assert_eq!(trial.epoch().unwrap_err(), Error::Stopped);
     assert_eq!(trial.read("saved"), "yes\n");
     let stat = fs::read_to_string(format!("/proc/{}/stat", trial.read("pid").trim()));
