@@ -27,7 +27,7 @@ search = { sampler = "random", policy = "halving" }
 budget = { trials = 60, epochs = 2 }
 """
 COMMAND_STUDY = """
-model.command = "env >variables; echo loss: {x}"
+model.command = "env >../variables; echo loss: {x}"
 search.space.x = [1]
 objective.metric = "loss"
 budget.epochs = 1
@@ -109,7 +109,7 @@ def trial_variables(folder):
     (folder / "project").mkdir()
     (folder / "project/study.toml").write_text(COMMAND_STUDY)
     call("run", "study.toml", folder=folder / "project")
-    names = re.findall(r"^(WALLABY_\w+)=", (folder / "project/variables").read_text(), re.M)
+    names = re.findall(r"^(WALLABY_\w+)=", (folder / "variables").read_text(), re.M)
     return (f"variable of a trial {name}" for name in names if name not in os.environ)
 
 

@@ -20,7 +20,7 @@ for name in json.loads(pathlib.Path("modules.json").read_text()):
         importlib.import_module(name)
     except ImportError as error:
         errors[name] = str(error)
-pathlib.Path("errors.json").write_text(json.dumps(errors))
+pathlib.Path("../errors.json").write_text(json.dumps(errors))
 wallaby.report(loss=1)
 """
 
@@ -62,7 +62,7 @@ class BareInterpreter(Project):
         self.write("train.py", IMPORT_ALL)
         self.write("study.toml", f"model.command = '{self.python} train.py'\nobjective.metric = 'loss'")
         self.wallaby("run", "study.toml", "--set", "budget.trials=1")
-        errors = json.loads((self.project / "errors.json").read_text())
+        errors = json.loads((self.root / "errors.json").read_text())
         self.assertEqual(sorted(errors), sorted(EXTENSIONS), errors)
         for name, error in errors.items():
             self.assertIn(EXTENSIONS[name], error)

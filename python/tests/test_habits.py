@@ -19,6 +19,7 @@ HABITS = {
         "print(f'epoch {epoch}: val_loss={value}')",
         "print(f'iter {50 * epoch} | val_loss {value}')",
         "print(json.dumps({'epoch': epoch, 'val_loss': value}))",
+        "os.environ.get('WALLABY_TRIAL') and __import__('wallaby').report(val_loss=value, epoch=epoch)",
     ],
     "before": ["pass", "report(0, 2.0)", "(place / 'config.json').write_text(str(rate))"],
     "place": [
@@ -76,7 +77,7 @@ def user():
 def test_a_study_equals_its_plain_runs(user, seed):
     draw = random.Random(seed)
     script = user.write("train.py", SCRIPT.format(**{name: draw.choice(it) for name, it in HABITS.items()}))
-    user.environment.update(EPOCH_SECONDS="0.3", TRAINED=str(user.root / "trained"))
+    user.environment.update(EPOCH_SECONDS="0.4", TRAINED=str(user.root / "trained"))
     said = script.read_text() + user.study(
         {"command": f"{sys.executable} train.py {{x}} {{trial}}"},
         search={"space": {"x": {"low": 0.01, "high": 1.0}}},

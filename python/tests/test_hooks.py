@@ -6,8 +6,8 @@ from projects import Project
 
 TRAIN = """
 import pathlib, torch.distributed.launcher
-writer = getattr(getattr(torch, "serialization", None), "_open_zipfile_writer", None)
-pathlib.Path("wrapped").write_text(str(writer is not print))
+agent = getattr(getattr(torch.distributed.launcher, "api", None), "launch_agent", None)
+pathlib.Path("../wrapped").write_text(str(agent is not id))
 print("loss: 1")
 """
 
@@ -15,9 +15,7 @@ print("loss: 1")
 class Hooks(Project):
     def setUp(self):
         super().setUp()
-        imports = "from . import serialization\nimport torch.utils.data._utils.signal_handling"
-        self.write("torch/__init__.py", imports)
-        self.write("torch/serialization.py", "_open_zipfile_writer = print")
+        self.write("torch/__init__.py", "import torch.utils.data._utils.signal_handling")
         self.write("torch/distributed/launcher/__init__.py", "from . import api")
         self.write("torch/distributed/launcher/api.py", "launch_agent = id")
         self.write("torch/utils/data/_utils/signal_handling.py", "_set_worker_signal_handlers = id")
@@ -32,13 +30,13 @@ class Hooks(Project):
     def test_functions_that_exist_are_wrapped_without_a_warning(self):
         self.environment["WALLABY_NO_HOOKS"] = "0"
         self.assertNotIn("installed version", self.output())
-        self.assertEqual((self.project / "wrapped").read_text(), "True")
+        self.assertEqual((self.root / "wrapped").read_text(), "True")
 
     def test_a_missing_function_and_a_missing_module_are_named(self):
-        self.write("torch/serialization.py", "")
+        self.write("torch/utils/data/_utils/signal_handling.py", "")
         self.write("torch/distributed/launcher/__init__.py", "")
         output = self.output()
-        self.assertIn("has no torch.serialization._open_zipfile_writer", output)
+        self.assertIn("has no torch.utils.data._utils.signal_handling._set_worker_signal_handlers", output)
         self.assertIn("has no torch.distributed.launcher.api.launch_agent", output)
 
     def test_a_launcher_with_other_settings_still_launches(self):
@@ -48,4 +46,4 @@ class Hooks(Project):
     def test_the_switch_turns_them_off(self):
         self.environment["WALLABY_NO_HOOKS"] = "1"
         self.output()
-        self.assertEqual((self.project / "wrapped").read_text(), "False")
+        self.assertEqual((self.root / "wrapped").read_text(), "False")

@@ -186,7 +186,7 @@ class Identity(unittest.TestCase):
             "import os, pathlib, time, wallaby\n"
             "def f(config):\n    pathlib.Path('pid').write_text(str(os.getpid()))\n"
             "    time.sleep(0.5)\n    os.kill(os.getppid(), 9)\n    time.sleep(100)\n"
-            "wallaby.run(f, space={'x': [1]}, metric='loss')"
+            "wallaby.run(f, space={'x': [1]}, metric='loss', settings={'code.working_directory': 'shared'})"
         )
         self.assertRaises(subprocess.CalledProcessError, self.output, script)
         process, deadline = (self.folder / "pid").read_text(), time.monotonic() + 30

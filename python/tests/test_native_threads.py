@@ -187,6 +187,7 @@ class NativeThreads(UserProject):
         self.assertRegex(said, "new process does not repeat `math.answer = 2`(.|\n)*VALUES 0")
 
     def test_each_trial_is_a_new_interpreter_if_an_import_starts_the_thread(self) -> None:
+        self.share("imports")
         self.write("engine.py", f"{PRELUDE}\n{START}\nprint(file=open('imports', 'a'))\ndef run(): return 2")
         said = self.script(PRELUDE, "from engine import run\nsearch(lambda config: run(), {'x': [1, 2]})")
         self.assertNotIn(WARNING, said)

@@ -276,10 +276,11 @@ class Reported(Script):
         self.said("enqueue", "run", "--from", 0, "--weights", "--epochs", "+1", "--accept-changes")
         self.check([0, 30, 50], range(10, 70, 10))
 
-    def test_files_from_before_the_best_report_are_said_to_be(self):
+    def test_a_report_after_the_last_save_does_not_rank(self):
         self.study("true", saves=30)
-        self.assertIn("it is not known whether", self.said())
-        self.assertIn("files_note", self.json("best", "run"))
+        self.said()
+        best = self.json("best", "run")
+        self.assertEqual((best["objective"], best.get("files_note")), (-sum(range(31)), None))
 
     def test_check_proves_the_resuming_or_says_what_differs(self):
         check = ("check", "study.toml", "--trial", "--interrupt")

@@ -113,6 +113,10 @@ class Released(unittest.TestCase):
             with self.subTest(study, state=state, edition=edition), unpacked("release-0.6") as folder:
                 runs = f"calls/{study}-{state}"
                 (stored,) = (it.parent for it in folder.glob(f"{runs}/*/run.json"))
+                # Each trial has a private view of the folder.
+                outside = tempfile.TemporaryDirectory()
+                self.addCleanup(outside.cleanup)
+                (folder / "trained.log").symlink_to(f"{outside.name}/trained.log")
                 command = [sys.executable, "call_edition.py", study.removesuffix("-2027"), runs, *edition]
                 done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
                 self.assertEqual(done.stdout.split()[-1:], [f"{runs}/{stored.name}"], done.stderr)

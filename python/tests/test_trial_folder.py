@@ -157,7 +157,7 @@ for epoch in range(start, 5):
 """
 # The same, but only once another trial has ended with the third epoch.
 LONGER = """
-length = pathlib.Path(f"length-{x!r}")
+length = pathlib.Path(f"../length-{x!r}")
 if not length.exists():
     length.write_text("4" if os.path.exists("ended") else "3")
 last = int(length.read_text())
@@ -169,7 +169,7 @@ open("ended", "w").close()
 """
 # It fails after its third epoch, where it may have been paused.
 FAILING_AT_RUNG = """
-print(start, file=open(f"starts-{x!r}", "a"))
+print(start, file=open(f"../starts-{x!r}", "a"))
 for epoch in range(start, 4):
     time.sleep(0.2)
     save(epoch)
@@ -348,7 +348,7 @@ class Defaults(Script):
     def test_the_length_of_other_trials_costs_a_longer_one_no_epoch(self):
         self.check_pruned_curves(LONGER, best=4, policy="halving", trials=27)
         completed = [it for it in self.json("trials", "run") if it["end"] == "completed"]
-        lengths = [int(self.text(f"length-{it['config.x']!r}")) for it in completed]
+        lengths = [int(self.text(f"../length-{it['config.x']!r}")) for it in completed]
         self.assertEqual([it["epochs"] for it in completed], lengths)
         self.assertEqual(set(lengths), {3, 4})
 
@@ -365,7 +365,7 @@ class Defaults(Script):
         self.study(script=PRINTING + LISTENING + FAILING_AT_RUNG, arguments="", rest=rest, resumes="latest")
         self.assertIn("out of memory", self.said())
         failed = [it for it in self.json("trials", "run") if it["end"] == "failed"]
-        starts = [self.text(f"starts-{it['config.x']!r}").split() for it in failed]
+        starts = [self.text(f"../starts-{it['config.x']!r}").split() for it in failed]
         self.assertEqual({it.count("3") for it in starts}, {1})
 
     def test_a_winner_that_the_budget_cannot_finish_is_named(self):
@@ -491,10 +491,12 @@ class Defaults(Script):
             (self.project / "run/best/files/model.pt").samefile(self.project / "run/best/final/model.pt")
         )
 
-    def test_a_model_from_after_the_best_epoch_is_said_to_be(self):
+    def test_a_model_that_is_saved_at_the_end_has_the_last_value(self):
         self.study(script=TRAIN.replace("    save(epoch)\n", ""))
-        self.assertIn("had saved nothing by the epoch that ranks it", self.said())
-        self.assertEqual(self.json("best", "run")["files"], "run/best/final")
+        self.said()
+        best = self.json("best", "run")
+        self.assertEqual((best["objective"], best["files"]), (LOSSES[-1], "run/best/files"))
+        self.assertEqual(self.text("run/best/files/model.bin"), "final")
 
     def test_values_that_may_be_folds_are_no_curve(self):
         for line, warning in [

@@ -59,8 +59,8 @@ class WrittenFiles(Project):
 
     def test_concurrent_trials_need_a_file_each(self):
         keys = 'objective.file = "metrics.csv"\nrun.slots = 2\n'
-        self.assertIn("concurrent trials share this file", self.refusal("run", self.study(TABLE, ".", keys)))
-        keys += 'code.working_directory = "private"'
+        shared = self.study(TABLE, ".", keys + 'code.working_directory = "shared"')
+        self.assertIn("concurrent trials share this file", self.refusal("run", shared))
         self.assertEqual(self.losses(self.study(TABLE, ".", keys)), [7, 8, 9, 17, 18, 19])
 
     def test_tensorboard_events_are_read(self):
@@ -70,11 +70,7 @@ class WrittenFiles(Project):
         study = self.study(copy, "$WALLABY_FOLDER", 'objective.file = "**/*tfevents*"', [0])
         self.assertEqual(self.losses(study), [7, 8, 9])
 
-    def test_a_trial_that_reads_anothers_output_is_named(self):
-        def said(argument):
-            done = self.call("run", self.study(INHERITS, argument, "run.slots = 1"), "--new")
-            return done.stdout + done.stderr
-
-        self.assertNotIn("the trial read", said("{trial}"))
-        self.assertIn("the trial read state-1, which a trial of another run wrote", said("{trial}"))
-        self.assertIn("the trial read state-all, which an earlier trial wrote", said("all"))
+    def test_a_trial_does_not_read_the_output_of_another_trial_or_run(self):
+        for argument, values in [("{trial}", [10, 20]), ("{trial}", [30, 40]), ("all", [50, 60])]:
+            self.assertEqual(self.losses(self.study(INHERITS, argument, "run.slots = 1", values)), values)
+        self.assertEqual((self.project / "state-1").read_text(), "40")

@@ -123,7 +123,7 @@ impl PrivateDirectory {
         let (view, hosting) = (workspace.view(), job.hosting);
         let (shared, hidden) = {
             let outputs = locked(&project.outputs);
-            (project.shared_entries(), outputs.published.clone())
+            (project.shared_entries(), outputs.hidden_from(hosting.trial))
         };
         let plan = Plan { project: path, view: &view, shared, hidden };
         let create = || {

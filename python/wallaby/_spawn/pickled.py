@@ -149,8 +149,10 @@ def _target(handler: logging.Handler) -> Optional[str]:
 
 
 def _handler(target: str) -> logging.Handler:
-    is_file = os.path.isabs(target)
-    return logging.FileHandler(target, delay=True) if is_file else logging.StreamHandler(getattr(sys, target))
+    if not os.path.isabs(target):
+        return logging.StreamHandler(getattr(sys, target))
+    # Within a trial's view of the project, it would open a private copy.
+    return logging.FileHandler(target, delay=not os.access(target, os.W_OK))
 
 
 def _cached(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:

@@ -75,6 +75,8 @@ fn has_best(models: &Listing) -> bool {
 pub struct ModelSaves {
     /// The models that belong to earlier reports.
     seen: Listing,
+    /// Those at the last capture, whichever report they belong to.
+    captured: Listing,
     reports: u32,
     /// No save was made for the last report by its capture.
     is_waiting: bool,
@@ -91,15 +93,15 @@ pub struct ModelSaves {
 impl ModelSaves {
     /// For a process that starts with the files of so many reports.
     pub fn new(files: &Listing, reports: u32) -> Self {
-        Self { seen: models(files), reports, ..Self::default() }
+        Self { seen: models(files), captured: models(files), reports, ..Self::default() }
     }
 
     /// Adds a report. It `is_overtaken` if the files may be those of a later one.
     pub fn add_report(&mut self, files: &Listing, scored: Scored, is_overtaken: bool) {
         let now = models(files);
         let is_new = now.since(&self.seen).next().is_some();
-        self.saves_models |= is_new && self.reports > 0;
-        self.is_late = is_new && self.is_waiting && scored.has_late_save;
+        self.note_capture(&now);
+        self.is_late = is_new && self.is_waiting && scored.follows_previous;
         self.is_waiting = !is_new || self.is_late;
         self.had_best = has_best(&self.seen) || self.had_best || is_overtaken && has_best(&now);
         // If a later report replaces the best model, that report ranks the trial.
@@ -117,10 +119,15 @@ impl ModelSaves {
         let is_new = now.since(&self.seen).next().is_some();
         let is_only_result = has_exited && self.reports == 1 && !now.0.is_empty();
         let completes = self.lacks_model && (is_new || is_only_result);
-        self.saves_models |= is_new && self.reports > 0;
+        self.note_capture(&now);
         (self.seen, self.is_late) = (now, false);
         self.lacks_model &= !completes;
         completes
+    }
+
+    fn note_capture(&mut self, now: &Listing) {
+        self.saves_models |= self.reports > 0 && now.since(&self.captured).next().is_some();
+        self.captured.clone_from(now);
     }
 
     /// At the exit: whether the program has kept its best model in memory, and has saved it only now.

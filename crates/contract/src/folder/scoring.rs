@@ -43,6 +43,8 @@ pub struct Scored {
     pub is_unscored: bool,
     /// A part of the model was saved soon after the report before, which it probably belongs to.
     pub has_late_save: bool,
+    /// The same, but also if its report has waited for the capture.
+    pub follows_previous: bool,
 }
 
 impl Scoring {
@@ -69,7 +71,7 @@ impl Scoring {
         let largest = saves.0.values().map(|entry| entry.bytes).max().unwrap_or(0);
         let files = self.model_files(saves);
         // A new name in a later epoch is one of a series of saves.
-        let rewritten = all.iter().filter(|_| may_save_late).flat_map(|earlier| {
+        let rewritten = all.iter().flat_map(|earlier| {
             files
                 .since(earlier)
                 .filter(move |(path, _)| number == 2 || earlier.0.contains_key(*path))
@@ -81,17 +83,18 @@ impl Scoring {
         let Some(saved) = saved else { return Scored::default() };
         self.saves_late |=
             number == 2 && last.as_ref().is_some_and(|(files, _)| files.0.is_empty());
-        let (mut is_old, mut has_late_save) = (false, false);
+        let (mut is_old, mut follows_previous) = (false, false);
         if let Some([previous, now]) = interval {
             let length = now.duration_since(previous).unwrap_or_default();
             let delay = DELAY_MAX.max(length / 10) + flush_time(largest);
             is_old = saved + CLOCK_TICK < previous || saved + delay < now;
-            has_late_save =
+            follows_previous =
                 oldest_change.is_some_and(|it| it < previous + length / 2 && it + delay < now);
         }
+        let has_late_save = follows_previous && may_save_late;
         self.was_scored =
             !(is_old || has_late_save || is_doubtful || self.saves_late || last == self.last);
-        Scored { is_unscored: !self.was_scored, has_late_save }
+        Scored { is_unscored: !self.was_scored, has_late_save, follows_previous }
     }
 
     /// Judges the files of a program that has exited after its last epoch. `None` if that epoch keeps its
@@ -104,6 +107,6 @@ impl Scoring {
         // A model that is saved after the last report is the one that it describes.
         let files = self.model_files(folder.clone().saves());
         let is_unchanged = files.since(at_report).next().is_none();
-        Some(Scored { is_unscored: is_unchanged && !files.0.is_empty(), has_late_save: false })
+        Some(Scored { is_unscored: is_unchanged && !files.0.is_empty(), ..Scored::default() })
     }
 }

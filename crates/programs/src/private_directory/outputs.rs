@@ -23,8 +23,10 @@ const SERIES: [&str; 10] =
 #[derive(Debug, Default)]
 pub(super) struct Outputs {
     /// The topmost new entries that have been published.
-    pub(super) published: BTreeSet<String>,
-    /// Has them one per line, for the run's next start.
+    published: BTreeSet<String>,
+    /// The published paths that are named after a trial, of this run or of one beside it.
+    numbered: BTreeSet<(u32, String)>,
+    /// Has both, one per line: `PATH`, or `/TRIAL/PATH`.
     list: Option<PathBuf>,
     command: String,
     /// Whether the program may know its trial's number.
@@ -35,14 +37,34 @@ impl Outputs {
     pub(super) fn load(job: &Job<'_>) -> Self {
         let list = job.hosting.outputs.clone();
         let lines = list.iter().flat_map(fs::read_to_string).collect::<String>();
+        let runs = list
+            .iter()
+            .flat_map(|own| std::path::absolute(own).ok()?.parent()?.parent()?.read_dir().ok());
+        let lists = runs
+            .flatten()
+            .flatten()
+            .filter_map(|run| Some(run.path().join(list.as_ref()?.file_name()?)));
+        let all = lists.filter(|it| it.is_file()).flat_map(fs::read_to_string).collect::<String>();
+        let numbered = |line: &str| {
+            let (trial, path) = line.strip_prefix('/')?.split_once('/')?;
+            Some((trial.parse().ok()?, path.to_owned())).filter(|_| crate::is_inside(path))
+        };
         let command = job.code(ProgramKind::Command).to_owned();
         let asks = |text: &str| text.contains("WALLABY_TRIAL") || text.contains("context()");
         Self {
             published: lines.lines().filter(|it| crate::is_inside(it)).map(Into::into).collect(),
+            numbered: all.lines().filter_map(numbered).collect(),
             is_numbered: command.is_empty() || command.contains("{trial}") || job.mentions(asks),
             list,
             command,
         }
+    }
+
+    /// What a trial must not find in the project. It would resume from the output that has its number.
+    pub(super) fn hidden_from(&self, trial: u32) -> BTreeSet<String> {
+        let is_input = |path: &String| self.command.contains(&format!("{path}/"));
+        let own = self.numbered.iter().filter(|it| it.0 == trial && !is_input(&it.1));
+        own.map(|it| &it.1).chain(&self.published).cloned().collect()
     }
 
     /// Puts what the trial has written so far in the project. With its number, its process has ended.
@@ -59,18 +81,25 @@ impl Outputs {
             let is_gone = |it: &&str| files.project.join(it).symlink_metadata().is_err();
             let is_hidden = prefixes(path).any(|it| self.published.contains(it));
             if let Some(entry) = prefixes(path).find(is_gone).filter(|_| !is_hidden) {
-                self.add(entry);
+                self.published.insert(entry.to_owned());
+                self.record(entry);
+            }
+            if let Some(trial) = trial
+                && let Some(own) = prefixes(path)
+                    .find(|it| it.split('/').any(|name| self.is_named_after(trial, name)))
+                && self.numbered.insert((trial, own.to_owned()))
+            {
+                self.record(&format!("/{trial}/{own}"));
             }
             let _ = target.parent().map(fs::create_dir_all);
             link_tree(&files.root.join(path), &target);
         }
     }
 
-    fn add(&mut self, entry: &str) {
-        self.published.insert(entry.to_owned());
+    fn record(&self, line: &str) {
         if let Some(list) = &self.list {
             let file = File::options().append(true).create(true).open(list);
-            let _ = file.and_then(|mut it| it.write_all(format!("{entry}\n").as_bytes()));
+            let _ = file.and_then(|mut it| it.write_all(format!("{line}\n").as_bytes()));
         }
     }
 
