@@ -118,3 +118,10 @@ def test_trials_are_compared_at_the_epoch_that_they_print(user):
         budget={"trainings": 8},
     )
     assert user.json("best", user.run_folder())["config"]["batch"] == 10, said
+
+
+def test_two_episodes_may_end_at_one_step(user):
+    lines = zip([40, 80, 80, 120, 160], [9, 50, 20, 30, 10])
+    user.write("train.sh", "".join(f"echo global_step={at}, episodic_return=[{it}.]\n" for at, it in lines))
+    said = user.study({"command": "sh train.sh"}, 1, objective={"metric": "episodic_return", "direction": "maximize"})
+    assert (user.column("objective"), user.column("epochs")) == ([50], [5]), said

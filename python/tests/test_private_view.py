@@ -142,13 +142,39 @@ print("loss:", x)""", **ONE_SLOT)
     def test_what_trials_prepare_alike_is_shared_and_a_cache_that_differs_is_not(self):
         self.tune("""
 if not Path("data/train.bin").exists():
-    count(); Path("data/train.bin").write_text("rows"); Path("data/test.bin").write_text("other rows")
+    count(); Path("data/train.bin").write_text("rows" * 300_000); Path("data/test.bin").write_text("other rows")
 if not Path("data/tokens.bin").exists():
     Path("data/tokens.bin").write_text(str(x))
-assert Path("data/train.bin").read_text() == "rows" and Path("data/test.bin").exists()
+assert Path("data/train.bin").read_text() == "rows" * 300_000 and Path("data/test.bin").exists()
 print("loss:", Path("data/tokens.bin").read_text())""", trials=4, **ONE_SLOT)
         self.assertEqual(len(self.counted()), 2)
         self.assertEqual(sorted(os.listdir(self.project / "data")), ["rows.txt", "test.bin", "train.bin"])
+
+    def test_what_a_hyperparameter_may_have_selected_is_not_shared(self):
+        for number in (1, 2, 3):
+            self.write(f"../served/source/{number}", str(number))
+        served = self.root / "served"
+        shutil.make_archive(str(served / "set"), "gztar", served / "source")
+        self.tune(f"""
+if not os.path.exists("weights"): urllib.request.urlretrieve(f"file://{served}/source/{{x}}", "weights")
+print("loss:", Path("weights").read_text())""", **ONE_SLOT)
+        self.tune(f"""
+if not os.path.exists("set"): shutil.unpack_archive("{served}/set.tar.gz", "set")
+for name in sorted(os.listdir("set"))[:x]: os.remove(f"set/{{name}}")
+print("loss:", 3 - len(os.listdir("set")))""", **ONE_SLOT)
+        self.tune("""
+if not os.path.exists("sizes"): Path("sizes").write_text(str(x // 3))
+print("loss:", x + int(Path("sizes").read_text()) - x // 3)""", **ONE_SLOT)
+
+    def test_a_function_finds_the_folder_that_its_import_has_made(self):
+        self.write("train.py", """
+            import os
+            os.makedirs("made", exist_ok=True)
+            def objective(config):
+                return open("made/model.pt", "w").write("x" * config["x"])
+        """)  # fmt: skip
+        said = self.study(FUNCTION)
+        self.assertEqual(self.column("objective"), [1, 2], said)
 
     def test_trackers_and_numbered_outputs_reach_the_project_and_no_later_trial(self):
         self.tune("""
@@ -191,7 +217,8 @@ class WithoutMounts(View):
     def test_large_data_is_linked_and_python_does_not_write_through(self):
         self.large_files()
         writes = [
-            "assert os.path.islink('out') and os.path.islink('model.pt')",
+            "assert len(list(pathlib.Path('out').rglob('*'))) == len(next(os.walk('out'))[2]) == 601",
+            "pathlib.Path('out/3').resolve().unlink(); subprocess.run('rm out/4', shell=True)",
             "import torch; torch.save(x, 'model.pt'); assert os.path.getsize('model.pt') < 1 << 20",
             "open('large.bin', 'r+').write('new'); assert os.path.getsize('large.bin') == 40 << 20",
             "os.remove('out/1'); open('out/2', 'a').write('er'); assert open('out/2').read() == 'older'",
@@ -200,7 +227,7 @@ class WithoutMounts(View):
         said = self.study(COMMAND)
         self.assertEqual(self.column("objective"), [1, 2], said)
         self.assertEqual(sorted(os.listdir(self.run_folder() / "best/files/out")), ["2", "best.txt"])
-        for name in ("model.pt", "large.bin", "out/1", "out/2"):
+        for name in ("model.pt", "large.bin", "out/1", "out/2", "out/3", "out/4"):
             self.assertEqual((self.project / name).read_bytes().rstrip(b"\0"), b"old")
 
     def test_a_write_that_cannot_be_private_is_an_error(self):

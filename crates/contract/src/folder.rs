@@ -16,7 +16,7 @@ pub use detector::SaveDetector;
 pub use grace::{Grace, GraceStep};
 pub use late_save::{Attribution, PrintHistory, SaveWait};
 pub use listing::{CLOCK_TICK, Entry, LARGE_BYTES_MIN, Listing, UnfinishedSave, is_log};
-pub use models::ModelSaves;
+pub use models::{ModelSaves, is_model};
 pub use newest_save::newest_save;
 pub use notes::{Leftover, Notes};
 pub use rhythm::SaveRhythm;

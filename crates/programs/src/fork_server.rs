@@ -52,7 +52,7 @@ pub(crate) fn caller(hosting: &Hosting) -> Option<OsString> {
 pub(crate) fn start_python(
     code: &str,
     job: &Job<'_>,
-    workspace: Workspace,
+    mut workspace: Workspace,
     threads: Option<u32>,
     variables: Variables,
     hopping: Option<&Lease>,
@@ -76,7 +76,8 @@ pub(crate) fn start_python(
     let server = Arc::clone(
         locked(&machine.fork_servers).entry((key, gpus.unwrap_or_default())).or_default(),
     );
-    let began = Instant::now();
+    let (began, was_imported) =
+        (Instant::now(), caller.is_some() || locked(&server.connection).is_some());
     server.connect(job, || match caller {
         Some(socket) => Ok((None, UnixStream::connect(socket).map_err(interrupted)?)),
         None => {
@@ -93,6 +94,10 @@ pub(crate) fn start_python(
     let kept = (100 * began.elapsed()).clamp(HOPPING_IDLE_MIN, HOPPING_IDLE_MAX);
     locked(&server.idle).get_or_insert((began, if hopping.is_some() { kept } else { IDLE })).0 =
         Instant::now();
+    let view = workspace.view();
+    if let Some(private) = workspace.private.as_mut().filter(|_| !was_imported) {
+        private.refresh(job, &view)?;
+    }
     Process::fork(server, job, workspace, variables)
 }
 

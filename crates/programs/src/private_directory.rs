@@ -16,7 +16,7 @@ pub(crate) use own_files::{OwnFiles, PREFIX, locate, root};
 use crate::environment::Variables;
 use crate::process::account;
 use crate::workspace::Workspace;
-use crate::{Error, Hosting, Job, interrupted, locked};
+use crate::{Error, Hosting, Job, interrupted, locked, package};
 use data_sets::{DataSets, Setup};
 use outputs::Outputs;
 use overlay::Overlay;
@@ -32,6 +32,10 @@ use wallaby_contract::folder::Listing;
 /// The default store of MLflow 3.7 and later.
 const MLFLOW_DATABASE: &str = "mlflow.db";
 
+/// Where an overlay has the project itself, since SQLite puts its journal beside that file. No program uses this
+/// folder, and none searches or cleans it.
+const BACK_DOOR: &str = "/proc/tty";
+
 /// What the trials of a study on one node know about their project.
 #[derive(Debug)]
 pub(crate) struct SharedProject {
@@ -39,7 +43,7 @@ pub(crate) struct SharedProject {
     first_used: SystemTime,
     /// That depends on the kernel, its policies and both file systems, so it is tried once.
     can_overlay: OnceLock<bool>,
-    uses_mlflow: bool,
+    has_mlflow: bool,
     outputs: Mutex<Outputs>,
     data_sets: DataSets,
 }
@@ -50,7 +54,7 @@ impl SharedProject {
             path: path.to_owned(),
             first_used: SystemTime::now(),
             can_overlay: OnceLock::new(),
-            uses_mlflow: job.mentions(|text| text.contains("mlflow")),
+            has_mlflow: may_use_mlflow(job, path),
             outputs: Mutex::new(Outputs::load(job)),
             data_sets: DataSets::default(),
         };
@@ -74,9 +78,18 @@ impl SharedProject {
                 || has("conda-meta")
         };
         let names = folders.filter_map(|it| it.file_name().into_string().ok());
-        let has_database = self.uses_mlflow || self.path.join(MLFLOW_DATABASE).exists();
-        names.filter(is_shared).chain(has_database.then(|| MLFLOW_DATABASE.to_owned())).collect()
+        names.filter(is_shared).collect()
     }
+}
+
+/// Frameworks log to MLflow by themselves if it is installed.
+fn may_use_mlflow(job: &Job<'_>, project: &Path) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let interpreter = PathBuf::from(package::interpreter(job.hosting));
+    let mut folders = std::env::split_paths(&path).chain(interpreter.parent().map(Into::into));
+    project.join(MLFLOW_DATABASE).exists()
+        || folders.any(|it| it.join("mlflow").exists())
+        || job.mentions(|text| text.contains("mlflow"))
 }
 
 /// What a view is made of. All paths but the first two are relative to the project.
@@ -87,6 +100,9 @@ struct Plan<'a> {
     shared: BTreeSet<String>,
     /// The outputs of earlier processes.
     hidden: BTreeSet<String>,
+    /// An overlay needs its [`BACK_DOOR`].
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code))]
+    has_mlflow: bool,
 }
 
 #[derive(Debug)]
@@ -100,6 +116,7 @@ enum Kind {
 pub(crate) struct PrivateDirectory {
     project: Arc<SharedProject>,
     kind: Kind,
+    has_back_door: bool,
     pub(crate) files: OwnFiles,
     /// The number of the trial, unless its outputs stay with it.
     publishes: Option<u32>,
@@ -125,7 +142,8 @@ impl PrivateDirectory {
             let outputs = locked(&project.outputs);
             (project.shared_entries(), outputs.hidden_from(hosting.trial))
         };
-        let plan = Plan { project: path, view: &view, shared, hidden };
+        let has_mlflow = project.has_mlflow && Path::new(BACK_DOOR).is_dir();
+        let plan = Plan { project: path, view: &view, shared, hidden, has_mlflow };
         let create = || {
             let mut files = OwnFiles::take_over(&view, path)?;
             let can_overlay = || overlay::is_possible(path, workspace, hosting);
@@ -143,7 +161,17 @@ impl PrivateDirectory {
         let journal = workspace.append_file("fetched")?.1;
         let setup = is_fresh.then(|| Setup::begin(&project, journal));
         let publishes = (!hosting.is_foreign).then_some(hosting.trial);
-        Ok(Self { project, kind, files, publishes, setup, holder: None })
+        Ok(Self { project, kind, has_back_door: has_mlflow, files, publishes, setup, holder: None })
+    }
+
+    /// Adds to a mirror what the import of a function has created in the project since.
+    pub(crate) fn refresh(&mut self, job: &Job<'_>, view: &Path) -> Result<(), Error> {
+        let Kind::Mirror(linked) = &mut self.kind else { return Ok(()) };
+        let (project, shared) = (&*self.project.path, self.project.shared_entries());
+        let hidden = locked(&self.project.outputs).hidden_from(job.hosting.trial);
+        let plan = Plan { project, view, shared, hidden, has_mlflow: false };
+        linked.0.extend(mirror::create(&plan, &mut self.files.inherited).map_err(interrupted)?.0);
+        self.files.write().map_err(interrupted)
     }
 
     /// Makes a new process start in the view. Call it after the command has got its user.
@@ -176,6 +204,13 @@ impl PrivateDirectory {
             Variables::from([("WALLABY_PROJECT".into(), self.project.path.clone().into())]);
         all.extend(
             self.setup.iter().map(|it| ("WALLABY_FETCHED".into(), it.journal.clone().into())),
+        );
+        let real = match self.kind {
+            Kind::Overlay(_) => self.has_back_door.then_some(Path::new(BACK_DOOR)),
+            Kind::Mirror(_) => Some(&*self.project.path),
+        };
+        all.extend(
+            real.map(|it| ("WALLABY_MLFLOW".into(), it.join(".").join(MLFLOW_DATABASE).into())),
         );
         if matches!(self.kind, Kind::Mirror(_)) {
             let since = self.project.first_used.duration_since(UNIX_EPOCH).unwrap_or_default();

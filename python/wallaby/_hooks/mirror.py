@@ -29,6 +29,8 @@ def install() -> None:
         audit({"open", "os.truncate", "sqlite3.connect", *_CHANGES}, hook.handle)
         loss = "torch.save may overwrite a large file of the project; save in $WALLABY_FOLDER"
         patch("torch.serialization._open_zipfile_writer", hook.watch_torch_save, "torch", loss)
+        loss = "its artifacts may be lost; give the experiment an absolute artifact_location"
+        patch("mlflow.utils.uri.resolve_uri_if_local", hook.record_in_project, "mlflow", loss)
 
 
 class _Hook:
@@ -79,11 +81,36 @@ class _Hook:
             )
         self._overwritten.add(name)
 
+    def _break_hard_link(self, name: str, action: str) -> None:
+        original = self._project + name[len(self._mirror) :]
+        is_file = name.startswith(self._mirror + os.sep) and os.path.isfile(name) and os.path.isfile(original)
+        if is_file and os.path.samefile(name, original):
+            os.unlink(name)
+            if action != "remove":
+                import shutil
+
+                shutil.copy(original, name)
+
+    def record_in_project(self, resolve: Any) -> Any:
+        """MLflow stores the folder of an experiment's artifacts, which must outlive this view."""
+
+        def resolve_in_project(*arguments: Any, **options: Any) -> Any:
+            from urllib.parse import quote
+
+            uri = resolve(*arguments, **options)
+            if isinstance(uri, str):
+                uri = uri.replace(self._mirror, self._project).replace(quote(self._mirror), quote(self._project))
+            return uri
+
+        return resolve_in_project
+
     def _unshare(self, path: Any, action: str) -> None:
         """Replaces the links to the project on the way to `path`. If `path` is one, `action` applies to it."""
         name = absolute(path)
         if not name or not name.startswith(self._mirror + os.sep):
             return
+        if action != "keep":
+            self._break_hard_link(os.path.realpath(name), action)
         link, original = self._mirror, self._project
         for part in name[len(self._mirror) + 1 :].split(os.sep):
             link, original = os.path.join(link, part), os.path.join(original, part)

@@ -11,13 +11,17 @@ if TYPE_CHECKING:
     from types import FrameType
     from typing import Any, Callable
 
-# The standard library's functions that write a download, or a member of an archive.
-_FETCHERS = ("urlretrieve", "_extract_member", "_unpack_zipfile")
+# The standard library's functions that write a member of an archive.
+_UNPACKERS = ("_extract_member", "_unpack_zipfile")
 
 
 def install() -> None:
     if "WALLABY_FETCHED" in os.environ:
-        audit({"open", "os.rename"}, _Downloads().handle)
+        downloads = _Downloads()
+        audit({"open", "os.rename"}, downloads.handle)
+        audit({"urllib.Request", "http.client.connect"}, downloads.handle_request)
+    if "WALLABY_MLFLOW" in os.environ:
+        audit({"sqlite3.connect"}, _share_mlflow)
     if "WALLABY_PROJECT" in os.environ:
         for name in ("rename", "replace"):
             setattr(os, name, _AcrossMounts(getattr(os, name)))
@@ -37,6 +41,19 @@ def absolute(path: Any) -> str | None:
         return os.path.abspath(os.fsdecode(path))
     except (TypeError, OSError):
         return None
+
+
+def _view() -> str:
+    return os.path.join(os.environ.get("WALLABY_MIRROR") or os.environ["WALLABY_PROJECT"], "")
+
+
+def _share_mlflow(_: str, arguments: tuple[Any, ...]) -> None:
+    """Makes MLflow's database a link to the project's, before SQLite opens it."""
+    store, name = os.environ.get("WALLABY_MLFLOW"), absolute(arguments[0])
+    if store and name and name == _view() + os.path.basename(store):
+        link = f"{name}.{os.urandom(8).hex()}"
+        os.symlink(store, link)
+        os.replace(link, name)
 
 
 class _AcrossMounts:
@@ -76,13 +93,18 @@ class _AcrossMounts:
 
 
 class _Downloads:
-    """Records the paths written within a function that downloads or unpacks, and those that are read back."""
+    """Records what shows a data set. Each record is a letter, perhaps a path, and a null byte.
+
+    The path was downloaded (`d`), unpacked (`m`), overwritten after either (`-`), or written and read (`r`).
+    The program has made an HTTP request (`h`), to a URL with a hyperparameter's value (`p`).
+    """
 
     def __init__(self) -> None:
-        self._view = os.path.join(os.environ.get("WALLABY_MIRROR") or os.environ["WALLABY_PROJECT"], "")
+        self._view = _view()
         self._journal = os.environ["WALLABY_FETCHED"]
         self._fetched: set[str | None] = set()
         self._unread: set[str] = set()
+        self._has_requested = False
 
     def handle(self, event: str, arguments: tuple[Any, ...]) -> None:
         is_read = event == "open" and not arguments[2] & (os.O_WRONLY | os.O_RDWR)
@@ -96,13 +118,26 @@ class _Downloads:
             return
         self._unread.add(name)
         is_renamed = event != "open" and absolute(arguments[0]) in self._fetched
-        if is_renamed or _is_fetching(sys._getframe()):
+        sign = "d" if is_renamed else _fetching(sys._getframe())
+        if sign:
             self._fetched.add(name)
-            self._record("+", name)
+            self._record(sign, name)
         elif name in self._fetched:
             # Such as a pretrained model that is saved again.
             self._fetched.discard(name)
             self._record("-", name)
+
+    def handle_request(self, event: str, arguments: tuple[Any, ...]) -> None:
+        import json
+        import re
+
+        if not self._has_requested:
+            self._has_requested = True
+            self._record("h", "")
+        path = str(arguments[0]).partition("://")[2].partition("/")[2] if event == "urllib.Request" else ""
+        values = json.loads(os.environ.get("WALLABY_CONFIG", "{}")).values() if path else ()
+        if any(re.search(rf"(?<!\d){re.escape(str(it))}(?!\d)", path) for it in values):
+            self._record("p", "")
 
     def _record(self, sign: str, name: str) -> None:
         try:
@@ -113,12 +148,14 @@ class _Downloads:
             return
 
 
-def _is_fetching(frame: FrameType | None) -> bool:
+def _fetching(frame: FrameType | None) -> str | None:
+    """The letter for a file that is written within this call."""
     while frame:
         name = frame.f_code.co_name
+        if name in _UNPACKERS:
+            return "m"
         # A function of the user's own, such as `download_and_tokenize`, may use the hyperparameters.
-        is_library = "-packages" in frame.f_code.co_filename
-        if name in _FETCHERS or "download" in name and is_library:
-            return True
+        if name == "urlretrieve" or "download" in name and "-packages" in frame.f_code.co_filename:
+            return "d"
         frame = frame.f_back
-    return False
+    return None

@@ -3,6 +3,7 @@
 import ctypes
 import os
 import pathlib
+import posix
 import sys
 import tempfile
 
@@ -10,7 +11,7 @@ import tempfile
 def enter(namespaces: str) -> None:
     """`namespaces` is the folder in /proc of a process that has the view mounted. It is empty for a mirror."""
     tempfile.tempdir = None
-    directory = os.getcwd()
+    directory = posix.getcwd()
     if namespaces:
         _join(namespaces)
     else:

@@ -240,6 +240,9 @@ impl Contract {
             Some(Ordering::Greater) => {}
             Some(Ordering::Less) => self.rank_by_last(STARTS_OVER),
             _ if report.source == Source::Call => {}
+            // Parallel environments end several episodes at one step.
+            Some(Ordering::Equal)
+                if self.terms.metrics.iter().any(|it| it.to_lowercase().contains("episod")) => {}
             _ => self.rank_by_last(UNNUMBERED),
         }
     }

@@ -3,7 +3,7 @@
 use super::{Listing, Scored, is_log};
 
 /// The endings of model files, and the words in their paths if they have another ending.
-const ENDINGS: [&str; 16] = [
+const ENDINGS: [&str; 17] = [
     "pt",
     "pth",
     "ckpt",
@@ -13,6 +13,7 @@ const ENDINGS: [&str; 16] = [
     "keras",
     "onnx",
     "joblib",
+    "pkl",
     "msgpack",
     "pb",
     "ubj",
@@ -24,7 +25,7 @@ const ENDINGS: [&str; 16] = [
 const WORDS: [&str; 7] = ["model", "weights", "checkpoint", "checkpoints", "ckpt", "best", "agent"];
 
 /// In a file's own name, these rule it out.
-const OTHER_WORDS: [&str; 22] = [
+const OTHER_WORDS: [&str; 28] = [
     "png",
     "jpg",
     "pdf",
@@ -47,13 +48,20 @@ const OTHER_WORDS: [&str; 22] = [
     "tokenizer",
     "vocab",
     "scaler",
+    "optimizer",
+    "scheduler",
+    "rng",
+    "losses",
+    "stats",
+    "cache",
 ];
 
 fn words(text: &str) -> impl Iterator<Item = String> {
     text.split(['/', '.', '_', '-', '=']).map(str::to_lowercase)
 }
 
-fn is_model(path: &str) -> bool {
+/// Whether a file's path suggests a model.
+pub fn is_model(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
     let has_ending = name.rsplit_once('.').is_some_and(|(_, it)| ENDINGS.contains(&it));
     (has_ending || !is_log(path) && words(path).any(|it| WORDS.contains(&&*it)))

@@ -227,7 +227,12 @@ impl Series {
                     includes(&new.form, &last.form) || includes(&last.form, &new.form);
                 (new.progress.is_own && is_extended).then_some(Fit::Reworded)
             }
-            Some(Ordering::Equal) => (new.may_repeat && is_same_form).then_some(Fit::Advanced),
+            Some(Ordering::Equal) => {
+                // Parallel environments end several episodes at one step.
+                let is_episode =
+                    new.form.front.iter().any(|it| it.to_lowercase().contains("episod"));
+                ((new.may_repeat || is_episode) && is_same_form).then_some(Fit::Advanced)
+            }
             Some(Ordering::Less) if new.may_repeat && new.progress.own_epoch.is_none() => {
                 Some(Fit::Advanced)
             }

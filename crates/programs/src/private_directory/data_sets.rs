@@ -20,7 +20,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
-use wallaby_contract::folder::{CLOCK_TICK, Listing, is_log};
+use wallaby_contract::folder::{CLOCK_TICK, LARGE_BYTES_MIN, Listing, is_log, is_model};
 use wallaby_core::value::Config;
 
 /// Copies the entries to the project `$0`, and then gives them all their names at once.
@@ -88,8 +88,7 @@ struct NewEntry {
 #[derive(Debug)]
 pub(super) struct Setup {
     project: Arc<SharedProject>,
-    /// Has the paths that Python has fetched (`+`), then overwritten (`-`), or written and read (`r`). Each
-    /// ends with a null byte.
+    /// What `wallaby/_hooks/view.py` has recorded.
     pub(super) journal: PathBuf,
     began: Instant,
 }
@@ -123,13 +122,16 @@ impl Setup {
     fn new_entries(&self, files: &OwnFiles, open: &BTreeSet<String>) -> BTreeMap<String, NewEntry> {
         let journal = open_no_follow(CWD, &self.journal).map(File::from);
         let journal = journal.and_then(std::io::read_to_string).unwrap_or_default();
-        let (mut fetched, mut opened) = (BTreeMap::new(), BTreeSet::new());
-        for (sign, path) in journal.split('\0').filter_map(|it| it.split_at_checked(1)) {
-            match sign {
-                "r" => drop(opened.insert(path)),
-                _ => drop(fetched.insert(path, sign == "+")),
-            }
-        }
+        let lines = || journal.split('\0').filter_map(|it| it.split_at_checked(1));
+        let opened: BTreeSet<&str> = lines().filter(|it| it.0 == "r").map(|it| it.1).collect();
+        let written = lines().filter(|it| "dm-".contains(it.0));
+        let fetched: BTreeMap<&str, bool> =
+            written.map(|(sign, path)| (path, sign != "-")).collect();
+        // The program has chosen its download, or has selected among the members, perhaps by a hyperparameter.
+        let is_chosen = lines().any(|(sign, path)| {
+            sign == "p" || sign == "m" && files.root.join(path).symlink_metadata().is_err()
+        });
+        let has_requested = lines().any(|it| it.0 == "h");
         let evidence = locked(&self.project.data_sets.evidence);
         // Another trial may have shared the same entry since this one started.
         let is_new = |path: &&str| {
@@ -141,8 +143,9 @@ impl Setup {
             let Some(top) = prefixes(&path).find(is_new).map(str::to_owned) else { continue };
             let Ok(about) = files.root.join(&path).symlink_metadata() else { continue };
             unfinished.extend(open.contains(&format!("{PREFIX}/{path}")).then(|| top.clone()));
-            let new =
-                all.entry(top).or_insert(NewEntry { is_fetched: true, ..NewEntry::default() });
+            let new = all
+                .entry(top)
+                .or_insert(NewEntry { is_fetched: !is_chosen, ..NewEntry::default() });
             let accessed = Duration::new(about.atime().max(0) as u64, about.atime_nsec() as u32);
             let changed = Duration::new(about.ctime().max(0) as u64, about.ctime_nsec() as u32);
             // The times miss a read within the tick of the write.
@@ -153,7 +156,15 @@ impl Setup {
                 prefixes(&path).filter_map(|it| fetched.get(it)).last() == Some(&true);
             new.files.0.insert(path, entry);
         }
-        all.retain(|top, _| !unfinished.contains(top));
+        all.retain(|top, it| !unfinished.contains(top) && (it.is_fetched || !is_model(top)));
+        // Equal bytes prove little, so they count only where repeating the work would cost something.
+        let used = all.values().filter(|it| it.read.is_some()).flat_map(|it| it.files.0.values());
+        if !has_requested
+            && used.map(|it| it.bytes).sum::<u64>() < LARGE_BYTES_MIN
+            && !all.values().any(|it| it.is_fetched)
+        {
+            all.clear();
+        }
         all
     }
 

@@ -1,24 +1,25 @@
-//! A view without a mount: the project's folders, copies of its smallest files, and symbolic links to the rest.
+//! A view without a mount: the project's folders, copies of its smallest files, and links to the rest.
 //! `wallaby/_hooks/mirror.py` replaces a link before Python writes through it.
 
 use super::outputs::link_tree;
 use super::own_files::PARENTS;
-use super::{Plan, root};
+use super::{MLFLOW_DATABASE, Plan, root};
 use crate::listing::entry_of;
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use wallaby_contract::folder::{Listing, is_log};
+use wallaby_contract::folder::{Entry, Listing, is_log};
 
 const COPIED_BYTES_MAX: u64 = 32 << 20;
 
-/// A folder with more entries is data, and becomes one link. So do all folders beyond the total.
+/// A folder with more entries is data, and none of its files is copied. So are all folders beyond the total.
 const FOLDER_ENTRIES_MAX: usize = 500;
 const ENTRIES_MAX: usize = 5000;
 
-/// Fills the view around the files that it has, and adds the copies to `copied`. Returns the files that are linked.
+/// Fills the view around the files that it has, and adds to `copied` what is not the trial's own. A folder of data
+/// stands for its files there. Returns the other files that are linked.
 pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listing> {
     let (project, root) = (plan.project, root(plan.view));
     link_parents(&root, project);
@@ -36,13 +37,31 @@ pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listin
             continue;
         }
         let is_system = original.parent() == Some(Path::new("/")) && !exists;
-        let limit = if exists { usize::MAX } else { FOLDER_ENTRIES_MAX.min(entries_left) };
-        let Some(entries) = entries(&original, limit).filter(|_| exists || !is_run && !is_system)
+        let Some(entries) =
+            entries(&original, usize::MAX).filter(|_| exists || !is_run && !is_system)
         else {
             links.extend((!exists).then_some(folder));
             continue;
         };
         fs::create_dir_all(root.join(&folder))?;
+        let is_flat = entries.iter().all(|it| it.file_type().is_ok_and(|kind| kind.is_file()));
+        if is_flat && !folder.is_empty() && entries.len() > FOLDER_ENTRIES_MAX.min(entries_left) {
+            let names = entries.iter().map(|it| folder.join(it.file_name()));
+            for name in names.filter(|it| !plan.hidden.contains(&*it.to_string_lossy())) {
+                // This fails if the trial has that file itself.
+                let _ = link(&project.join(&name), &root.join(&name));
+            }
+            // An unchanged folder is not searched for the trial's own files, and an existing one may have some.
+            if !exists {
+                File::open(root.join(&folder))?.set_modified(original.metadata()?.modified()?)?;
+            }
+            let about = entry_of(&root.join(&folder).metadata()?);
+            copied.0.insert(
+                folder.display().to_string(),
+                Entry { bytes: about.bytes + u64::from(exists), ..about },
+            );
+            continue;
+        }
         entries_left = entries_left.saturating_sub(entries.len());
         for entry in entries {
             let name = folder.join(entry.file_name());
@@ -53,7 +72,9 @@ pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listin
                     folders.push_back(name);
                 }
                 _ if own.is_some() => {}
-                Ok(it) if it.is_file() => files.push((name, entry_of(&it))),
+                Ok(it) if it.is_file() && name != Path::new(MLFLOW_DATABASE) => {
+                    files.push((name, entry_of(&it)))
+                }
                 // Such as `latest -> out/last.pt`, which must lead to the trial's own file.
                 Ok(it) if it.is_symlink() => {
                     let target =
@@ -77,13 +98,19 @@ pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listin
         match copy {
             Some(Ok(about)) => drop(copied.0.insert(name.display().to_string(), entry_of(&about))),
             _ => {
+                link(&project.join(&name), &root.join(&name))?;
                 linked.0.insert(name.display().to_string(), entry);
-                links.push(name);
+                copied.0.insert(name.display().to_string(), entry);
             }
         }
     }
     links.iter().try_for_each(|name| symlink(project.join(name), root.join(name)))?;
     Ok(linked)
+}
+
+/// A hard link looks like a file to every program, but needs one file system and the owner's rights.
+fn link(original: &Path, target: &Path) -> io::Result<()> {
+    fs::hard_link(original, target).or_else(|_| symlink(original, target))
 }
 
 /// One of the linked files that has been written to, as native code does without the hook's knowledge.
@@ -158,10 +185,13 @@ mod tests {
 
         let (shared, hidden) = (Default::default(), ["out/0".to_owned()].into());
         let mut copied = Listing::default();
-        let linked = create(&Plan { project: &project, view: &view, shared, hidden }, &mut copied);
+        let linked = create(
+            &Plan { project: &project, view: &view, shared, hidden, has_mlflow: false },
+            &mut copied,
+        );
         let linked = linked.unwrap();
-        assert_eq!(Vec::from_iter(copied.0.keys()), ["out/checkpoint.json"]);
-        assert!(path.join("images").is_symlink() && path.join("large").is_symlink());
+        assert_eq!(Vec::from_iter(copied.0.keys()), ["images", "large", "out/checkpoint.json"]);
+        assert_eq!(crate::listing::list(&path.join("images")).0.len(), FOLDER_ENTRIES_MAX + 1);
         assert!(!path.join("out/0").exists());
         assert_eq!(fs::read(path.join("images/7")).unwrap(), b"image");
         assert_eq!(fs::read(path.join("out/kept")).unwrap(), b"own");

@@ -2,7 +2,7 @@
 //! root, that is within a user namespace.
 #![allow(unsafe_code)]
 
-use super::{MLFLOW_DATABASE, Plan, root};
+use super::{BACK_DOOR, Plan, root};
 use crate::Hosting;
 use crate::process::account;
 use crate::workspace::{Workspace, share};
@@ -10,7 +10,7 @@ use rustix::fs::{CWD, FileType, Mode, OFlags};
 use rustix::process::{DumpableBehavior, getegid, geteuid, set_dumpable_behavior};
 use std::ffi::{CStr, CString, c_ulong};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -65,8 +65,11 @@ pub(super) fn is_possible(project: &Path, workspace: &Workspace, hosting: &Hosti
         let folder = tempfile::tempdir_in(workspace.view())?;
         let (view, shared, hidden) = (folder.path(), Default::default(), Default::default());
         fs::create_dir_all(root(view))?;
-        let overlay =
-            Overlay::prepare(&Plan { project, view, shared, hidden }, workspace, hosting)?;
+        let overlay = Overlay::prepare(
+            &Plan { project, view, shared, hidden, has_mlflow: false },
+            workspace,
+            hosting,
+        )?;
         workspace.grant_access().map_err(io::Error::other)?;
         hosting.user.map_or(Ok(()), |user| share(view, Some(user), user))?;
         let mut command = Command::new("cat");
@@ -102,15 +105,17 @@ impl Overlay {
         };
         let own = (geteuid().as_raw(), getegid().as_raw());
         let (user, group) = hosting.user.map_or(own, |user| (user, user));
-        // In a user namespace, an overlay cannot copy the files of others, and root could not read them.
+        // In a user namespace, an overlay cannot copy the files of others, and root could not read them. Groups
+        // that the node has granted would seem to be missing.
         let about = fs::metadata(project)?;
-        let may_map = user != 0 && (about.uid(), about.gid()) == (user, group);
+        let may_map =
+            user != 0 && hosting.groups.is_empty() && (about.uid(), about.gid()) == (user, group);
         // An absolute path would lead through the overlay.
         let work = work.strip_prefix(project).unwrap_or(&work);
         let locked = ["work", "work/incompat", "work/incompat/volatile"];
         Ok(Self(Arc::new(Steps {
             project: text(project)?,
-            options: [options(",redirect_dir=on")?, options(",userxattr")?],
+            options: [options(",redirect_dir=off")?, options(",userxattr")?],
             maps: may_map.then(|| [user, group].map(|id| format!("{id} {id} 1"))),
             locked: locked.iter().map(|it| text(work.join(it))).collect::<Result<_, _>>()?,
             mounts: mounts(plan, workspace)?,
@@ -139,7 +144,7 @@ fn mounts(plan: &Plan<'_>, workspace: &Workspace) -> io::Result<Vec<Mount>> {
     let within = |path: &Path| within(path).filter(|it| !it.is_empty());
     let trial = workspace.durable.as_ref().map(|it| it.path());
     let run = trial.and_then(|it| it.ancestors().find(|it| it.join("run.json").exists()));
-    let folders = plan.shared.iter().filter(|it| *it != MLFLOW_DATABASE).map(Into::into);
+    let folders = plan.shared.iter().map(Into::into);
     let own = [run, Some(&*workspace.path().canonicalize()?)].map(|it| it.and_then(within));
     for folder in folders.chain(own.into_iter().flatten()) {
         add(Some(&folder), &project.join(&folder))?;
@@ -150,14 +155,8 @@ fn mounts(plan: &Plan<'_>, workspace: &Workspace) -> io::Result<Vec<Mount>> {
         let files = workspace.files().canonicalize()?;
         add(within(&files).as_deref(), &files)?;
     }
-    if plan.shared.contains(MLFLOW_DATABASE) {
-        // SQLite creates the file, and its journal beside it, so it needs a path to the real folder.
-        let (real, link) = (plan.view.join("project"), root(plan.view).join(MLFLOW_DATABASE));
-        fs::create_dir_all(&real)?;
-        add(Some(Path::new(".")), &real)?;
-        if !link.is_symlink() && !link.exists() {
-            symlink(real.join(MLFLOW_DATABASE), link)?;
-        }
+    if plan.has_mlflow {
+        all.push(Mount { source: Some(c".".into()), path: vec![text(BACK_DOOR)?] });
     }
     Ok(all)
 }

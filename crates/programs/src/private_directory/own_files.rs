@@ -1,9 +1,11 @@
 //! Which files in a view are the trial's own, and their names in its listings and checkpoints.
 
+use super::MLFLOW_DATABASE;
 use super::outputs::TRACKERS;
 use crate::listing::{entry_of, list_where};
 use crate::project;
 use serde::{Deserialize, Serialize};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 use wallaby_contract::folder::Listing;
@@ -97,14 +99,25 @@ impl OwnFiles {
         // A hook turns a link to a folder into links to its entries.
         let is_original =
             || fs::read_link(self.root.join(path)).is_ok_and(|it| it == self.project.join(path));
-        about.is_dir()
-            || (about.is_file() || about.is_symlink() && !is_original()) && !is_inherited()
+        let is_linked_data = || {
+            let identity = |it: &fs::Metadata| (it.dev(), it.ino());
+            path.rsplit_once('/').is_some_and(|(folder, _)| self.inherited.0.contains_key(folder))
+                && self
+                    .project
+                    .join(path)
+                    .metadata()
+                    .is_ok_and(|it| identity(&it) == identity(about))
+        };
+        let is_new = about.is_file() && !is_linked_data() || about.is_symlink() && !is_original();
+        (about.is_dir() || is_new) && !is_inherited()
     }
 
     /// By their paths in the project.
     pub(crate) fn list(&self) -> Listing {
         list_where(&self.root, |path, about| {
-            !TRACKERS.contains(&path) && !path.ends_with("__pycache__") && self.is_own(path, about)
+            let is_store =
+                TRACKERS.contains(&path) || path == MLFLOW_DATABASE && about.is_symlink();
+            !is_store && !path.ends_with("__pycache__") && self.is_own(path, about)
         })
     }
 
