@@ -13,7 +13,6 @@ import sys
 import pytest
 from scripts_of_users import UserProject
 
-EPOCHS = 6
 HABITS = {
     "report": [
         "print(f'epoch {epoch}: val_loss={value}')",
@@ -32,10 +31,13 @@ HABITS = {
         "save('last.pt')",
         "value == lowest and save('best.pt')",
         "epoch % 4 == 2 and save(f'epoch-{epoch}.pt')",
-        f"epoch == {EPOCHS} and save('final.pt')",
+        "epoch == 6 and save('final.pt')",
         "pass",
     ],
-    "write": ["path.write_text(text)", "next = Path(tempfile.mktemp()); next.write_text(text); next.replace(path)"],
+    "write": [
+        "path.write_text(text)",
+        "next = Path(tempfile.mktemp()); next.write_text(text); next.replace(path)",
+    ],
     "order": ["report(epoch, value); checkpoint()", "checkpoint(); report(epoch, value)"],
     "after": [
         "pass",
@@ -54,13 +56,13 @@ def save(name):
     {write}
 def checkpoint(): {save}
 {before}
-for epoch in range(1, %d):
+for epoch in range(1, 7):
     time.sleep(float(os.environ["EPOCH_SECONDS"]))
     value = round(abs(rate - 0.3) + 1 / epoch + 0.1 * epoch, 6); lowest = min(lowest, value)
     with open(os.environ["TRAINED"], "a") as log: print(json.dumps([rate, epoch, value]), file=log)
     {order}
 {after}
-""" % (EPOCHS + 1)
+"""
 
 FIRST, COUNT = map(int, os.environ.get("WALLABY_HABITS", "0:6").split(":"))
 
@@ -110,7 +112,8 @@ def test_trials_are_compared_at_the_epoch_that_they_print(user):
         batch, reports = int(sys.argv[1]), 240 // int(sys.argv[1])
         for report in range(1, reports + 1):
             done = report / reports
-            print({"epoch": round(2 * done, 3), "loss": round(batch / 500 + float(sys.argv[2]) + 3 * (1 - done), 4)})
+            loss = batch / 500 + float(sys.argv[2]) + 3 * (1 - done)
+            print({"epoch": round(2 * done, 3), "loss": round(loss, 4)})
     """)  # fmt: skip
     said = user.study(
         {"command": f"{sys.executable} train.py {{batch}} {{x}}"},
@@ -123,5 +126,7 @@ def test_trials_are_compared_at_the_epoch_that_they_print(user):
 def test_two_episodes_may_end_at_one_step(user):
     lines = zip([40, 80, 80, 120, 160], [9, 50, 20, 30, 10])
     user.write("train.sh", "".join(f"echo global_step={at}, episodic_return=[{it}.]\n" for at, it in lines))
-    said = user.study({"command": "sh train.sh"}, 1, objective={"metric": "episodic_return", "direction": "maximize"})
+    said = user.study(
+        {"command": "sh train.sh"}, 1, objective={"metric": "episodic_return", "direction": "maximize"}
+    )
     assert (user.column("objective"), user.column("epochs")) == ([50], [5]), said

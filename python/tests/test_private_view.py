@@ -85,7 +85,9 @@ class View(UserProject):
     def test_forks_of_the_caller_do_so_beside_their_module(self):
         self.write("train.py", TRAIN % ("HERE / 'best.txt'", WRITE))
         call = "wallaby.run(objective, space={'x': [1, 2]}, metric='loss', slots=2)"
-        said = self.script("import wallaby\nfrom train import objective", f"print(sorted({call}.trials.objective))")
+        said = self.script(
+            "import wallaby\nfrom train import objective", f"print(sorted({call}.trials.objective))"
+        )
         self.assertIn("[1.0, 2.0]", said)
         self.assertFalse((self.project / "best.txt").exists())
 
@@ -109,13 +111,17 @@ print("loss:", x)""")
         self.assertEqual(list(self.root.parent.glob(f"left-by-{self.root.name}*")), [])
 
     def test_a_trial_finds_its_save_after_a_crash(self):
-        self.tune("""
+        self.tune(
+            """
 done = int(Path("model.pt").read_text()) if Path("model.pt").exists() else 0
 for epoch in range(done + 1, 5):
     time.sleep(0.1); count()
     Path("model.pt").write_text(str(epoch))
     print(f"epoch {epoch} loss: {x + 4 - epoch}"); time.sleep(0.1)
-    if epoch == 2: os.kill(os.getpid(), 9)""", trials=2, search={"policy": "none"})
+    if epoch == 2: os.kill(os.getpid(), 9)""",
+            trials=2,
+            search={"policy": "none"},
+        )
         self.assertEqual(sorted(self.counted()), ["1"] * 4 + ["2"] * 4)
         self.assertEqual(self.kept(), {"model.pt": "4"})
 
@@ -128,25 +134,32 @@ for epoch in range(done + 1, 5):
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
         self.environment["no_proxy"] = "127.0.0.1"
-        self.tune(f"""
+        self.tune(
+            f"""
 if not Path("set.tar.gz").exists():
     count()
     urllib.request.urlretrieve("http://127.0.0.1:{server.server_port}/set.tar.gz", "set.tar.gz")
     shutil.unpack_archive("set.tar.gz", "set")
 assert Path("set/rows.csv").read_text() == "1,2"
 Path("model.pt").write_text(str(x))
-print("loss:", x)""", **ONE_SLOT)
+print("loss:", x)""",
+            **ONE_SLOT,
+        )
         self.assertEqual((len(self.counted()), self.kept()), (1, {"model.pt": "1"}))
         self.assertEqual((self.project / "set/rows.csv").read_text(), "1,2")
 
     def test_what_trials_prepare_alike_is_shared_and_a_cache_that_differs_is_not(self):
-        self.tune("""
+        self.tune(
+            """
 if not Path("data/train.bin").exists():
     count(); Path("data/train.bin").write_text("rows" * 300_000); Path("data/test.bin").write_text("other rows")
 if not Path("data/tokens.bin").exists():
     Path("data/tokens.bin").write_text(str(x))
 assert Path("data/train.bin").read_text() == "rows" * 300_000 and Path("data/test.bin").exists()
-print("loss:", Path("data/tokens.bin").read_text())""", trials=4, **ONE_SLOT)
+print("loss:", Path("data/tokens.bin").read_text())""",
+            trials=4,
+            **ONE_SLOT,
+        )
         self.assertEqual(len(self.counted()), 2)
         self.assertEqual(sorted(os.listdir(self.project / "data")), ["rows.txt", "test.bin", "train.bin"])
 
@@ -155,16 +168,25 @@ print("loss:", Path("data/tokens.bin").read_text())""", trials=4, **ONE_SLOT)
             self.write(f"../served/source/{number}", str(number))
         served = self.root / "served"
         shutil.make_archive(str(served / "set"), "gztar", served / "source")
-        self.tune(f"""
+        self.tune(
+            f"""
 if not os.path.exists("weights"): urllib.request.urlretrieve(f"file://{served}/source/{{x}}", "weights")
-print("loss:", Path("weights").read_text())""", **ONE_SLOT)
-        self.tune(f"""
+print("loss:", Path("weights").read_text())""",
+            **ONE_SLOT,
+        )
+        self.tune(
+            f"""
 if not os.path.exists("set"): shutil.unpack_archive("{served}/set.tar.gz", "set")
 for name in sorted(os.listdir("set"))[:x]: os.remove(f"set/{{name}}")
-print("loss:", 3 - len(os.listdir("set")))""", **ONE_SLOT)
-        self.tune("""
+print("loss:", 3 - len(os.listdir("set")))""",
+            **ONE_SLOT,
+        )
+        self.tune(
+            """
 if not os.path.exists("sizes"): Path("sizes").write_text(str(x // 3))
-print("loss:", x + int(Path("sizes").read_text()) - x // 3)""", **ONE_SLOT)
+print("loss:", x + int(Path("sizes").read_text()) - x // 3)""",
+            **ONE_SLOT,
+        )
 
     def test_a_function_finds_the_folder_that_its_import_has_made(self):
         self.write("train.py", """
@@ -177,7 +199,8 @@ print("loss:", x + int(Path("sizes").read_text()) - x // 3)""", **ONE_SLOT)
         self.assertEqual(self.column("objective"), [1, 2], said)
 
     def test_trackers_and_numbered_outputs_reach_the_project_and_no_later_trial(self):
-        self.tune("""
+        self.tune(
+            """
 import sqlite3, uuid
 os.makedirs(f"mlruns/0/run-{x}/artifacts"); Path(f"mlruns/0/run-{x}/meta.yaml").write_text("")
 with sqlite3.connect("mlflow.db") as store:
@@ -185,7 +208,9 @@ with sqlite3.connect("mlflow.db") as store:
 for name in ("results", f"results/{sys.argv[2]}", "logs", "tracked", "saves"): os.mkdir(name)
 Path(f"results/{sys.argv[2]}/model.pt").write_text(str(x))
 for name in (f"logs/events.out.tfevents.{x}", f"tracked/{uuid.uuid4()}", "saves/epoch_1.pt"): Path(name).touch()
-print("loss:", x)""", **ONE_SLOT)
+print("loss:", x)""",
+            **ONE_SLOT,
+        )
         self.assertEqual(len(list(self.project.glob("mlruns/0/run-*/artifacts"))), 3)
         self.assertEqual([(self.project / f"results/{it}/model.pt").read_text() for it in range(3)], list("123"))
         self.assertEqual([len(os.listdir(self.project / it)) for it in ("logs", "tracked")], [3, 3])
@@ -196,7 +221,9 @@ print("loss:", x)""", **ONE_SLOT)
 
     def test_the_rows_of_an_earlier_run_are_not_the_trials(self):
         self.write("metrics.csv", "epoch,loss\n1,0.5\n")
-        self.tune("print(f'2,{x}', file=open('metrics.csv', 'a'))", objective={"metric": "loss", "file": "metrics.csv"})
+        self.tune(
+            "print(f'2,{x}', file=open('metrics.csv', 'a'))", objective={"metric": "loss", "file": "metrics.csv"}
+        )
 
 
 class WithoutRoot(View):

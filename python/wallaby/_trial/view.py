@@ -27,7 +27,8 @@ def _join(namespaces: str) -> None:
         for file in [mounts] if is_same else [users, mounts]:
             if libc.setns(file.fileno(), 0):
                 cause = os.strerror(ctypes.get_errno())
-                raise OSError(f'cannot enter the view of the project: {cause}; set code.working_directory = "shared"')
+                fix = 'set code.working_directory = "shared"'
+                raise OSError(f"cannot enter the view of the project: {cause}; {fix}")
 
 
 def _moved(path: str) -> str:
