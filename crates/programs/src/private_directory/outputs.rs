@@ -47,7 +47,7 @@ impl Outputs {
         let all = lists.filter(|it| it.is_file()).flat_map(fs::read_to_string).collect::<String>();
         let numbered = |line: &str| {
             let (trial, path) = line.strip_prefix('/')?.split_once('/')?;
-            Some((trial.parse().ok()?, path.to_owned())).filter(|_| crate::is_inside(path))
+            crate::is_inside(path).then_some((trial.parse().ok()?, path.to_owned()))
         };
         let command = job.code(ProgramKind::Command).to_owned();
         let asks = |text: &str| text.contains("WALLABY_TRIAL") || text.contains("context()");
