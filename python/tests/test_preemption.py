@@ -16,7 +16,9 @@ import json, os, pathlib, signal, sys, time, wallaby
 
 config, folder = json.loads(os.environ["WALLABY_CONFIG"]), wallaby.folder()
 notes, style, stopping = pathlib.Path(config["notes"]), config["style"].split(), []
-signal.signal(signal.SIGTERM, lambda *_: stopping.append(1))
+# With a handler, a drain would signal it if the test let it wait for a few seconds.
+if "waits" not in style:
+    signal.signal(signal.SIGTERM, lambda *_: stopping.append(1))
 
 def reach(point):
     if config["halt"] == f"{point} {step}" and not (notes / "halted").exists():

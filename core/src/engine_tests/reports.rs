@@ -115,8 +115,11 @@ fn only_an_epoch_with_a_model_ranks_a_program_that_saves_models() {
         (&[], Some(false), 4),
         (&[], Some(true), 2),
     ] {
-        let mut run = Run::with_epochs(*crate::spec::EPOCHS.end());
-        let direction = run.0.engine.study().creation.spec.objective.direction;
+        let mut study = program_study(1, *crate::spec::EPOCHS.end(), PolicyKind::None);
+        study.spec.keep = Some(1);
+        let direction = study.spec.objective.direction;
+        let mut run = Run(Leader::start(study).0, None);
+        run.send(joined(1, 1, offer(1, [0])));
         for (epoch, cost) in (1..).zip([0.9, 0.1, 0.5, 0.7]) {
             let output = ProgramOutput {
                 lacks_model: (!saved.contains(&epoch)).then_some(true),
