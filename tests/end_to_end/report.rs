@@ -111,8 +111,11 @@ fn reports_of_unusual_runs_render() {
         let Some(shown) = page_of(&sandbox, arguments) else { return };
         let figures = match arguments {
             [_, activation, ..] if activation.contains("activation") => 7,
-            // Two more figures: the number of trials at each rung, and their scores there.
-            [_, _, _, policy, ..] if policy.contains("asha") => 8,
+            // Two more figures: the number of trials at each rung, and their scores there. A distribution needs
+            // two completed trials, and the order of their results decides how many complete.
+            [_, _, _, policy, ..] if policy.contains("asha") => {
+                7 + u64::from(sandbox.read("run/trials.csv").matches(",completed,").count() > 1)
+            }
             // A single result has neither a distribution nor learning curves.
             _ => 4,
         };
