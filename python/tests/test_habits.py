@@ -64,7 +64,7 @@ for epoch in range(1, 7):
 {after}
 """
 
-FIRST, COUNT = map(int, os.environ.get("WALLABY_HABITS", "0:6").split(":"))
+FIRST, COUNT = map(int, os.environ.get("WALLABY_HABITS", "7:6").split(":"))
 
 
 @pytest.fixture

@@ -43,7 +43,7 @@ pub struct Scored {
     pub is_unscored: bool,
     /// A part of the model was saved soon after the report before, which it probably belongs to.
     pub has_late_save: bool,
-    /// The same, but also if its report has waited for the capture.
+    /// The same, but also for a new name, and if its report has waited for the capture.
     pub follows_previous: bool,
 }
 
@@ -77,21 +77,23 @@ impl Scoring {
                 .filter(move |(path, _)| number == 2 || earlier.0.contains_key(*path))
         });
         let oldest_change = rewritten.map(|(_, entry)| entry.modified).min();
+        let new = all.iter().flat_map(|earlier| files.since(earlier));
+        let oldest_new = new.map(|(_, entry)| entry.modified).min();
         let (saved, hashes) = (files.newest(), files.0.keys().filter_map(|it| hash(it)).collect());
         let last = self.last.replace((files, hashes));
         self.was_scored = false;
         let Some(saved) = saved else { return Scored::default() };
         self.saves_late |=
             number == 2 && last.as_ref().is_some_and(|(files, _)| files.0.is_empty());
-        let (mut is_old, mut follows_previous) = (false, false);
+        let (mut is_old, mut has_late_save, mut follows_previous) = (false, false, false);
         if let Some([previous, now]) = interval {
             let length = now.duration_since(previous).unwrap_or_default();
             let delay = DELAY_MAX.max(length / 10) + flush_time(largest);
             is_old = saved + CLOCK_TICK < previous || saved + delay < now;
-            follows_previous =
-                oldest_change.is_some_and(|it| it < previous + length / 2 && it + delay < now);
+            let is_early = |it: SystemTime| it < previous + length / 2 && it + delay < now;
+            has_late_save = may_save_late && oldest_change.is_some_and(is_early);
+            follows_previous = oldest_new.is_some_and(is_early);
         }
-        let has_late_save = follows_previous && may_save_late;
         self.was_scored =
             !(is_old || has_late_save || is_doubtful || self.saves_late || last == self.last);
         Scored { is_unscored: !self.was_scored, has_late_save, follows_previous }
