@@ -274,7 +274,7 @@ pub struct ProgramOutput {
     /// The checkpoint has files other than logs.
     #[n(16)]
     pub has_saves: Option<bool>,
-    /// A save of the previous epoch came too late for that epoch's checkpoint.
+    /// A save of the previous epoch came too late for that epoch's checkpoint. Formats up to 11 have this.
     #[n(17)]
     pub has_late_save: Option<bool>,
     /// This snapshot or exit has the files of the last epoch, and replaces its checkpoint.

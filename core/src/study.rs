@@ -3,6 +3,7 @@
 
 mod advice;
 mod apply;
+pub(crate) mod axis;
 mod cleaning;
 mod clock;
 mod deadline;

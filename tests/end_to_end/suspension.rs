@@ -186,12 +186,30 @@ fn no_trial_is_pruned_where_its_value_says_nothing() {
 }
 
 #[test]
-fn trials_are_not_compared_at_unequal_progress() {
-    let sandbox = project("pace = rate", "print('epoch', epoch * pace, 'loss:', loss)");
-    let study = run(&sandbox, &["--set", "budget.trainings=12"]);
-    // The budget goes to whole trainings.
-    let lengths: Vec<usize> = study.trials.iter().map(|it| it.results.len()).collect();
-    assert!(lengths.iter().filter(|it| **it == 8).count() >= 11, "{lengths:?}");
+fn trials_are_pruned_and_charged_by_the_epoch_that_they_print() {
+    let sandbox = Sandbox::new();
+    // At equal progress, a smaller batch is better. After equally many reports, it is worse.
+    sandbox.write(
+        "train.py",
+        "import sys, wallaby
+batch, noise = int(sys.argv[1]), float(sys.argv[2])
+for rows in range(batch, 97, batch):
+    wallaby.report(loss=batch / 100 + noise + 3 * (1 - rows / 96), epoch=rows / 32)
+",
+    );
+    sandbox.write(
+        "study.toml",
+        "model.command = 'python3 train.py {batch} {noise}'
+search.space = { batch = [3, 6, 12], noise = { low = 0.0001, high = 0.001 } }
+objective.metric = 'loss'
+budget.trainings = 8",
+    );
+    let study = run(&sandbox, &[]);
+    let winner = study.trial(study.best().unwrap().0).unwrap();
+    assert_eq!(winner.results.len(), 32);
+    let epochs = study.trials.iter().map(|it| it.results.last().unwrap().metrics["epoch"]);
+    assert!(study.trials.len() > 12 && epochs.sum::<f64>() <= 1.1 * 8.0 * 3.0);
+    sandbox.wallaby(&["verify", "run"]).finish().expect(0);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use crate::search::{Curves, Deadline, Observation, ProgressScale};
 use crate::space::Space;
 use crate::spec::{Ranking, SamplerKind};
 use crate::study::Study;
+use crate::study::axis::Costs;
 use crate::study::view::{CURVE_EPOCHS_MIN, Seen, State, View};
 use crate::trial::Trial;
 
@@ -55,7 +56,7 @@ pub(super) fn of(
     let mut curves = Curves { scale, deadline, is_multi_fidelity, ..Curves::default() };
     for ((trial, seen), position) in study.trials.iter().zip(&view.trials).zip(positions) {
         let Some(position) = *position else { continue };
-        observe(study, (trial, *seen), position, &mut curves);
+        observe(study, view, trial, position, &mut curves);
         if let State::Running(until) = seen.state {
             curves.running.push((position, until.map_or(1.0, |epoch| scale.at(epoch.into()))));
         }
@@ -65,12 +66,13 @@ pub(super) fn of(
 
 /// Adds a trial's observations: one at each rung that it has reached, and one at its end. A failure is the
 /// worst result, at the epoch that the trial was heading for.
-fn observe(study: &Study, (trial, seen): (&Trial, Seen), position: usize, curves: &mut Curves) {
-    let scale = curves.scale;
+fn observe(study: &Study, view: &View, trial: &Trial, position: usize, curves: &mut Curves) {
+    let (scale, seen) = (curves.scale, view.trials[trial.id.0 as usize]);
+    let last_value = || value_of(study, Costs::at(study, trial, seen.epoch));
     let legs = study.legs.of(trial.id).map(|it| &it.legs[..]).unwrap_or_default();
     let mut previous = 0;
     let mut add = |epoch: u32, progress: f64, value: f64| {
-        let leg = legs.iter().rfind(|leg| leg.from < epoch);
+        let leg = legs.iter().rfind(|leg| view.mark(trial, leg.from) < epoch);
         let sequence = leg.map_or(trial.id.0.into(), |leg| leg.start);
         let weight = libm::sqrt(epoch.saturating_sub(previous).max(1).into());
         curves.observations.push(Observation {
@@ -83,32 +85,36 @@ fn observe(study: &Study, (trial, seen): (&Trial, Seen), position: usize, curves
         previous = epoch;
     };
     let is_running = matches!(seen.state, State::Running(_));
-    let first = legs.first().and_then(|leg| leg.until).unwrap_or(u32::MAX).min(scale.first as u32);
+    let first = legs
+        .first()
+        .and_then(|leg| leg.gate.map(|it| it.0).or(leg.until))
+        .unwrap_or(u32::MAX)
+        .min(scale.first as u32);
     let rungs = std::iter::successors(Some(first), |epoch| epoch.checked_mul(2));
     let mut rungs = rungs.take_while(|epoch| f64::from(*epoch) < scale.last).peekable();
-    while let Some(epoch) = rungs.next_if(|it| *it < seen.epoch || is_running && *it == seen.epoch)
-    {
-        add(epoch, scale.at(epoch.into()), value_at(study, trial, epoch));
+    while let Some(epoch) = rungs.next_if(|it| *it < seen.mark || is_running && *it == seen.mark) {
+        if let Some(costs) = view.costs(study, trial, epoch) {
+            add(epoch, scale.at(epoch.into()), value_of(study, costs));
+        }
     }
     match seen.state {
         State::Running(_) => {}
         State::Finished if has_returned_own_value(trial) => {
-            add(seen.epoch, 1.0, study.final_cost(trial))
+            add(seen.mark, 1.0, study.final_cost(trial))
         }
-        State::Finished => add(seen.epoch, 1.0, value_at(study, trial, seen.epoch)),
+        State::Finished => add(seen.mark, 1.0, last_value()),
         State::Failed => {
-            let epoch = rungs.find(|epoch| *epoch > seen.epoch).unwrap_or(scale.last as u32);
+            let epoch = rungs.find(|epoch| *epoch > seen.mark).unwrap_or(scale.last as u32);
             add(epoch, scale.at(epoch.into()), f64::INFINITY);
         }
-        State::Paused | State::Out if seen.epoch > 0 => {
-            add(seen.epoch, scale.at(seen.epoch.into()), value_at(study, trial, seen.epoch));
+        State::Paused | State::Out if seen.mark > 0 => {
+            add(seen.mark, scale.at(seen.mark.into()), last_value());
         }
         State::Paused | State::Out => {}
     }
 }
 
-fn value_at(study: &Study, trial: &Trial, epoch: u32) -> f64 {
-    let (best, latest) = (study.best_cost(trial, epoch), study.cost_at(trial, epoch));
+fn value_of(study: &Study, Costs { latest, best }: Costs) -> f64 {
     match study.creation.spec.ranking {
         Some(Ranking::Last) => latest,
         _ if latest.is_finite() => best + LATEST_WEIGHT * (latest - best),

@@ -88,7 +88,8 @@ impl Engine {
         let (Some(trial), Some(legs)) = (self.study.trial(id), self.study.legs.of(id)) else {
             return;
         };
-        let is_at_pause = legs.pauses_at() == Some(trial.last_epoch().0) && !trial.is_at_snapshot();
+        let is_at_pause =
+            legs.pauses_at(&self.study, trial, trial.last_epoch().0) && !trial.is_at_snapshot();
         if is_at_pause && trial.own_epochs.is_none() && self.study.width().is_some() {
             self.suspend(id);
         }

@@ -87,6 +87,27 @@ fn a_small_budget_allows_for_trials_that_start_over() {
     }
 }
 
+#[test]
+fn where_trials_start_over_a_good_one_passes_a_rung_in_its_process() {
+    let mut study = program_study(60, EPOCHS, AUTO);
+    study.spec.search.inputs = crate::spec::Inputs::Named { lag: 2 };
+    let mut run = Processes::new(study, 2, false, 0);
+    run.can_suspend = false;
+    run.run();
+    let study = run.study();
+    let mut outcomes = std::collections::BTreeSet::new();
+    for trial in &study.trials {
+        let legs = study.legs.of(trial.id).unwrap();
+        let Some((rung, most)) = legs.legs.last().unwrap().gate else { continue };
+        let is_good = study.cost_at(trial, rung) <= most;
+        assert_eq!(trial.last_epoch().0 > rung, is_good);
+        assert!(!legs.restarts.contains_key(&rung));
+        outcomes.insert(is_good);
+    }
+    assert_eq!(outcomes.len(), 2);
+    check_decisions(&run.leader.journal).unwrap();
+}
+
 /// A study on one slot, with the last unit and the checkpoint of its first suspended trial.
 fn with_suspended_trial() -> (Processes, UnitAttempt, Digest) {
     let mut run = Processes::new(program_study(TRIALS, EPOCHS, AUTO), 1, false, 0);

@@ -111,8 +111,11 @@ impl Planner<'_> {
 
     fn hand_out(&self, rungs: &Rungs) -> Option<Step> {
         let resume = |paused: &Paused| {
-            let leg = self.leg(paused.epoch, rungs.next_pause(paused.epoch, self));
-            self.ledger.affords(&leg).then_some(Step::Resume(paused.trial, leg))
+            let until = rungs.next_pause(paused.mark, self);
+            let gated = self.gated_leg(rungs, Some(paused.trial), until);
+            let mut legs = gated.into_iter().chain([self.leg(Some(paused.trial), until)]);
+            let leg = legs.find(|leg| self.ledger.affords(leg, paused.mark))?;
+            Some(Step::Resume(paused.trial, leg))
         };
         let affordable = || rungs.paused.iter().filter_map(|it| Some((it, resume(it)?)));
         let start = || self.start(rungs);
@@ -155,8 +158,8 @@ impl Planner<'_> {
         let leader = rungs::leader(self.study, self.view)?;
         let (paused, trial) =
             (rungs.paused.iter().find(|it| it.trial == leader)?, self.study.trial(leader)?);
-        let needed = f64::from(self.leg(paused.epoch, None).epochs) * trial.epoch_millis()?;
-        let improves = trial.peak?.epoch.0 > paused.epoch / 2;
+        let needed = f64::from(self.leg(Some(leader), None).epochs) * trial.epoch_millis()?;
+        let improves = trial.peak?.epoch.0 > self.view.trials[leader.0 as usize].epoch / 2;
         (improves && share_left < FINAL_STRETCH && millis_left < LEADER_MARGIN * needed)
             .then_some(paused)
     }
@@ -179,25 +182,36 @@ impl Planner<'_> {
         let leg = self.first_leg(rungs.next_pause(0, self));
         let shortest = self.first_leg(rungs.epochs.first().copied());
         let is_owed = self.ledger.owes_a_start;
-        let leg = [leg, shortest].into_iter().find(|leg| self.ledger.affords(leg));
+        let gated = self.gated_leg(rungs, None, leg.until);
+        let leg = gated.into_iter().chain([leg, shortest]).find(|leg| self.ledger.affords(leg, 0));
         leg.or(is_owed.then_some(shortest)).map(Step::Start)
     }
 
     /// A new trial trains to its end if the study needs to find out how long that is.
     fn first_leg(&self, until: Option<u32>) -> Leg {
         match self.view.length.is_known || self.view.is_probing {
-            true => self.leg(0, until),
-            false => Leg { until: None, due: None, ..self.leg(0, until) },
+            true => self.leg(None, until),
+            false => Leg { until: None, due: None, counter: None, ..self.leg(None, until) },
         }
     }
 
-    fn leg(&self, from: u32, until: Option<u32>) -> Leg {
-        let trained = until.unwrap_or(self.view.length.epochs).saturating_sub(from).max(1);
-        let epochs = trained.saturating_add(libm::round(self.ledger.start_cost(from)) as u32);
+    /// The next leg of a paused trial, or else of a new one.
+    fn leg(&self, paused: Option<TrialId>, until: Option<u32>) -> Leg {
+        let seen = paused.map(|it| self.view.trials[it.0 as usize]);
+        let (from, mark) = seen.map_or((0, 0), |it| (it.epoch, it.mark));
+        let trained = until.unwrap_or(self.view.length.epochs).saturating_sub(mark).max(1);
+        let epochs = trained.saturating_add(libm::round(self.ledger.start_cost(mark)) as u32);
         let width = u64::from(self.study.width().unwrap_or(1));
         let slack = ((width - 1) as f64 * SLACK * f64::from(self.view.length.epochs)) as u64;
         let due = self.clock + width * u64::from(epochs) + slack;
-        Leg { from, until, epochs, start: self.clock, due: Some(due) }
+        let counter = self.view.axis.zip(until).map(|(axis, until)| axis.threshold(until));
+        Leg { from, until, epochs, start: self.clock, due: Some(due), counter, gate: None }
+    }
+
+    /// Where a pause costs a restart, a trial that would be promoted at `rung` trains on to the one after it.
+    fn gated_leg(&self, rungs: &Rungs, paused: Option<TrialId>, rung: Option<u32>) -> Option<Leg> {
+        let gate = rungs.gates.iter().copied().find(|(at, _)| Some(*at) == rung)?;
+        Some(Leg { gate: Some(gate), ..self.leg(paused, rungs.next_pause(gate.0, self)) })
     }
 
     fn first_rung(&self) -> u32 {
@@ -247,16 +261,30 @@ impl Planner<'_> {
         let leader = rungs::leader(self.study, self.view);
         let has_finished = self.view.trials.iter().any(|it| it.state == State::Finished);
         if let Some(paused) = rungs.paused.iter().find(|it| Some(it.trial) == leader) {
-            let leg = self.leg(paused.epoch, None);
+            let leg = self.leg(Some(paused.trial), None);
             if self.ledger.affords_winner(&leg) || !has_finished {
                 return Step::Resume(paused.trial, leg);
             }
         }
-        let challenger = leader.and_then(|it| blind::challenger(self.study, self.view, it));
-        if let Some(paused) = rungs.paused.iter().find(|it| Some(it.trial) == challenger) {
-            return Step::Resume(paused.trial, self.leg(paused.epoch, None));
+        let challenges = |it: &&Paused| leader.is_some_and(|leader| self.is_ahead(it, leader));
+        let mut legs = rungs
+            .paused
+            .iter()
+            .filter(challenges)
+            .map(|it| (it.trial, self.leg(Some(it.trial), None)));
+        if let Some((trial, leg)) = legs.find(|(_, leg)| self.ledger.affords_winner(leg)) {
+            return Step::Resume(trial, leg);
         }
         rungs.paused.last().map_or(Step::End, |it| Step::Prune(it.trial))
+    }
+
+    /// Whether a paused trial beats the leader at equal progress. A leader with few reports may have finished before
+    /// the axis was known, without passing any rung.
+    fn is_ahead(&self, paused: &Paused, leader: TrialId) -> bool {
+        let cost =
+            |id| Some(self.view.costs(self.study, self.study.trial(id)?, paused.mark)?.latest);
+        let costs = self.view.axis.and(cost(paused.trial)).zip(cost(leader));
+        costs.is_some_and(|(own, leaders)| own < leaders)
     }
 }
 
@@ -267,8 +295,8 @@ pub(super) struct PauseAtRungs {
 
 impl PauseAtRungs {
     fn pauses(study: &Study, trial: TrialId, epoch: Epoch) -> bool {
-        let until = study.legs.of(trial).and_then(|legs| legs.pauses_at());
-        until.is_some_and(|until| epoch.0 >= until)
+        let both = study.legs.of(trial).zip(study.trial(trial));
+        both.is_some_and(|(legs, trial)| legs.pauses_at(study, trial, epoch.0))
     }
 }
 

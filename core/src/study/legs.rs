@@ -1,7 +1,7 @@
 //! What `auto` has handed out, and what its trials have had to train again.
 
-use super::Study;
 use super::view::View;
+use super::{Study, axis};
 use crate::ids::{Epoch, TrialId};
 use crate::policy::Auto;
 use crate::record::{Commit, Leg, TrialEnd};
@@ -88,9 +88,18 @@ impl Legs {
 }
 
 impl TrialLegs {
-    /// The epoch at which its newest leg pauses. Reports that are no curve are not worth a pause.
-    pub(crate) fn pauses_at(&self) -> Option<u32> {
-        self.legs.last()?.until.filter(|_| self.no_curve_from.is_none())
+    /// Whether a report of the trial ends its newest leg. Reports that are no curve are not worth a pause.
+    pub(crate) fn pauses_at(&self, study: &Study, trial: &Trial, epoch: u32) -> bool {
+        let leg = self.legs.last().filter(|it| self.no_curve_from.is_none() && epoch > it.from);
+        leg.is_some_and(|leg| match leg.counter.zip(axis::counter(trial, epoch)) {
+            Some((threshold, counter)) => counter >= threshold,
+            None => {
+                leg.until.is_some_and(|until| epoch >= until)
+                    || leg
+                        .gate
+                        .is_some_and(|(at, most)| epoch == at && study.cost_at(trial, at) > most)
+            }
+        })
     }
 }
 
@@ -143,8 +152,9 @@ impl Study {
 
     /// The same, in trials that are not pruned.
     pub fn trainings_spent(&self) -> f64 {
-        self.epochs_trained() as f64
-            / View::through(self, &vec![Epoch(u32::MAX); self.trials.len()]).length.mean
+        let view = View::through(self, &vec![Epoch(u32::MAX); self.trials.len()]);
+        let marks = view.trials.iter().map(|it| f64::from(it.mark) - f64::from(it.epoch));
+        (self.epochs_trained() as f64 + marks.sum::<f64>()) / view.length.mean
     }
 
     /// Whether `budget.trainings` decides when its search ends: it is still running, or has spent them.

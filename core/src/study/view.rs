@@ -6,6 +6,7 @@
 //! others, so it is the same on any machine.
 
 use super::Study;
+use super::axis::{Axis, Costs};
 use super::legs::TrialLegs;
 use crate::ids::Epoch;
 use crate::policy::Auto;
@@ -27,10 +28,16 @@ const AT_RISK_MIN: usize = 2;
 pub(crate) struct Seen {
     /// Its last epoch that counts.
     pub(crate) epoch: u32,
+    /// The same on the view's [`Axis`].
+    pub(crate) mark: u32,
     pub(crate) state: State,
 }
 
 impl Seen {
+    fn new(epoch: u32, state: State) -> Self {
+        Self { epoch, mark: epoch, state }
+    }
+
     /// The same in the terms of [`View::through`].
     pub(crate) fn through(self) -> Epoch {
         match self.state {
@@ -43,7 +50,7 @@ impl Seen {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
-    /// It trains up to this epoch, or to its end.
+    /// It trains up to this mark, or to its end.
     Running(Option<u32>),
     Paused,
     /// It has trained for as long as it would have without pruning.
@@ -53,10 +60,10 @@ pub(crate) enum State {
     Out,
 }
 
-/// How long a training is.
+/// How long a training is, in marks.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Length {
-    /// The epochs of the longest.
+    /// That of the longest.
     pub(crate) epochs: u32,
     /// The mean, which is less where trials stop early by themselves.
     pub(crate) mean: f64,
@@ -68,6 +75,7 @@ pub(crate) struct Length {
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     pub(crate) trials: Vec<Seen>,
+    pub(crate) axis: Option<Axis>,
     pub(crate) length: Length,
     /// The logical time of the next result.
     pub(crate) next_due: Option<u64>,
@@ -84,7 +92,7 @@ impl View {
         for trial in &study.trials {
             let legs = study.legs.of(trial.id).filter(|_| trial.own_epochs.is_none());
             let Some(legs) = legs.filter(|_| !trial.is_excluded) else {
-                trials.push(Seen { epoch: 0, state: State::Out });
+                trials.push(Seen::new(0, State::Out));
                 continue;
             };
             let (seen, due) = match width {
@@ -96,7 +104,7 @@ impl View {
             next_due = next_due.into_iter().chain(due).min();
             trials.push(seen);
         }
-        Some(Self { length: Length::of(study, &trials, is_probing), trials, next_due, is_probing })
+        Some(Self { next_due, ..Self::of(study, trials, is_probing) })
     }
 
     /// The view that has each of the first trials up to an epoch, and nothing of the others.
@@ -105,19 +113,36 @@ impl View {
             let through = epochs.get(trial.id.0 as usize).map_or(0, |epoch| epoch.0);
             let epoch = trial.last_epoch().0.min(through);
             match ended(study, trial).filter(|_| epoch < through) {
-                _ if trial.is_excluded || trial.from.is_some() => {
-                    Seen { epoch: 0, state: State::Out }
-                }
+                _ if trial.is_excluded || trial.from.is_some() => Seen::new(0, State::Out),
                 Some(seen) => seen,
-                None => Seen { epoch, state: State::Running(None) },
+                None => Seen::new(epoch, State::Running(None)),
             }
         };
-        let trials: Vec<Seen> = study.trials.iter().map(seen).collect();
-        Self {
-            length: Length::of(study, &trials, false),
-            trials,
-            next_due: None,
-            is_probing: false,
+        Self::of(study, study.trials.iter().map(seen).collect(), false)
+    }
+
+    fn of(study: &Study, mut trials: Vec<Seen>, is_probing: bool) -> Self {
+        let axis = Axis::of(study, &trials);
+        if let Some(axis) = axis {
+            for (trial, seen) in study.trials.iter().zip(&mut trials) {
+                seen.mark = axis.mark(trial, seen.epoch);
+            }
+        }
+        let length = Length::of(study, &trials, is_probing);
+        Self { trials, axis, length, next_due: None, is_probing }
+    }
+
+    /// The last mark that so many of a trial's epochs have reached.
+    pub(crate) fn mark(&self, trial: &Trial, epoch: u32) -> u32 {
+        self.axis.map_or(epoch, |axis| axis.mark(trial, epoch))
+    }
+
+    /// A trial's costs at a mark; `None` unless it has reports on both sides of it.
+    pub(crate) fn costs(&self, study: &Study, trial: &Trial, mark: u32) -> Option<Costs> {
+        let seen = Some(self.trials[trial.id.0 as usize]).filter(|it| it.mark >= mark)?;
+        match self.axis {
+            Some(axis) => axis.costs(study, (trial, seen.epoch), mark),
+            None => Some(Costs::at(study, trial, mark)),
         }
     }
 
@@ -156,14 +181,15 @@ fn ended(study: &Study, trial: &Trial) -> Option<Seen> {
         TrialEnd::Failed(_) => State::Failed,
         _ => State::Out,
     };
-    Some(Seen { epoch, state })
+    Some(Seen::new(epoch, state))
 }
 
 fn seen_now(study: &Study, trial: &Trial, legs: &TrialLegs) -> Seen {
-    let (epoch, until) = (trial.last_epoch().0, legs.pauses_at());
-    let is_paused = trial.undecided && until.is_some_and(|until| epoch >= until);
+    let epoch = trial.last_epoch().0;
+    let until = legs.legs.last().and_then(|leg| leg.until).filter(|_| legs.no_curve_from.is_none());
+    let is_paused = trial.undecided && legs.pauses_at(study, trial, epoch);
     let state = if is_paused { State::Paused } else { State::Running(until) };
-    ended(study, trial).unwrap_or(Seen { epoch, state })
+    ended(study, trial).unwrap_or(Seen::new(epoch, state))
 }
 
 /// A trial at a logical time, and the time at which more of it counts. Only its last leg matters: the
@@ -178,7 +204,7 @@ fn seen_at(
     let now = seen_now(study, trial, legs);
     let is_running = matches!(now.state, State::Running(_));
     let running = |epoch: u32, due| {
-        let seen = Seen { epoch: epoch.min(now.epoch), state: State::Running(leg.until) };
+        let seen = Seen::new(epoch.min(now.epoch), State::Running(leg.until));
         // A rollback may have undone epochs that count.
         (!is_running || now.epoch >= epoch).then_some((seen, Some(due)))
     };
@@ -213,7 +239,7 @@ impl Length {
         let declared = spec.epochs().filter(|_| spec.search.patience.is_none());
         let mut counts: BTreeMap<u32, LastSeen> = BTreeMap::new();
         for (trial, seen) in study.trials.iter().zip(trials) {
-            let count = counts.entry(seen.epoch).or_default();
+            let count = counts.entry(seen.mark).or_default();
             count.trials += 1;
             if seen.state == State::Finished {
                 count.finished += 1;

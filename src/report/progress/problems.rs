@@ -132,11 +132,12 @@ fn ambiguous_ranking(study: &Study) -> Option<String> {
     })
 }
 
-/// Policies compare programs by their number of reports, which need not mean equal training.
+/// Equal numbers of reports need not mean equal training. Only `auto` allows for that, unless a length is stated.
 fn unequal_progress(study: &Study) -> Option<String> {
     let spec = &study.creation.spec;
     if !spec.workload().keeps_slots()
         || spec.search.policy == PolicyKind::None
+        || matches!(spec.search.policy, PolicyKind::Auto { .. }) && spec.epochs().is_none()
         || spec.progress().is_some()
     {
         return None;

@@ -1,4 +1,4 @@
-//! What `auto` has spent, in epochs, and what it may still spend.
+//! What `auto` has spent, in [marks](crate::study::axis), and what it may still spend.
 //!
 //! The budget is what the study would train without pruning. Every leg is charged when it is decided,
 //! with the epochs that it is expected to repeat if its process cannot stay suspended, and corrected when its results count. Enough
@@ -8,6 +8,7 @@ use crate::record::Leg;
 use crate::study::Study;
 use crate::study::legs::TrialLegs;
 use crate::study::view::{Seen, State, View};
+use crate::trial::Trial;
 
 /// The most that a study trains, relative to its budget.
 const OVERDRAFT: f64 = 1.1;
@@ -40,21 +41,24 @@ impl Ledger {
         let spec = &study.creation.spec;
         let trials = || {
             let trials = study.trials.iter().zip(&view.trials);
-            trials.filter_map(|(trial, seen)| Some((study.legs.of(trial.id)?, *seen)))
+            trials.filter_map(|(trial, seen)| Some((trial, study.legs.of(trial.id)?, *seen)))
         };
         let has_processes = spec.workload().keeps_slots();
-        let seen_share = repeated_share(trials());
+        let seen_share = repeated_share(trials().map(|(_, legs, seen)| (legs, seen)));
         let repeated_share = seen_share.unwrap_or(0.0);
         let worst_share = seen_share.unwrap_or(has_processes.into());
-        let uncharged = |leg: &Leg| {
-            let new = leg.until.unwrap_or(view.length.epochs).saturating_sub(leg.from);
-            (worst_share * f64::from(leg.from) - f64::from(leg.epochs.saturating_sub(new))).max(0.0)
+        let uncharged = |(trial, legs, _): (&Trial, &TrialLegs, Seen)| {
+            let leg = legs.legs.last()?;
+            let from = view.mark(trial, leg.from);
+            let new = leg.until.unwrap_or(view.length.epochs).saturating_sub(from);
+            let charged = leg.epochs.saturating_sub(new);
+            Some((worst_share * f64::from(from) - f64::from(charged)).max(0.0))
         };
-        let running = trials().filter(|(_, seen)| matches!(seen.state, State::Running(_)));
-        let at_risk = running.filter_map(|(legs, _)| legs.legs.last()).map(uncharged).sum();
+        let running = trials().filter(|(.., seen)| matches!(seen.state, State::Running(_)));
+        let at_risk = running.filter_map(uncharged).sum();
         let startup =
             if has_processes && study.width().is_none() { study.startup_epochs() } else { 0.0 };
-        let spent: f64 = trials().map(|(legs, seen)| spent(legs, seen, startup)).sum();
+        let spent: f64 = trials().map(|it| spent(view, it, startup)).sum();
         let training = view.length.mean + startup;
         let trainings = match spec.reinvests() {
             true => f64::from(spec.budget.search_trials().unwrap_or(0)),
@@ -62,7 +66,7 @@ impl Ledger {
             false => {
                 let failed = view.trials.iter().filter(|it| it.state == State::Failed);
                 let saved: f64 =
-                    failed.map(|it| (1.0 - f64::from(it.epoch + 1) / training).max(0.0)).sum();
+                    failed.map(|it| (1.0 - f64::from(it.mark + 1) / training).max(0.0)).sum();
                 study.search_end() as f64 - saved
             }
         };
@@ -106,9 +110,10 @@ impl Ledger {
         }
     }
 
-    pub(super) fn affords(&self, leg: &Leg) -> bool {
+    /// For a leg that starts at the mark `from`.
+    pub(super) fn affords(&self, leg: &Leg, from: u32) -> bool {
         let spent = self.spent + f64::from(leg.epochs);
-        let at_risk = self.at_risk + (self.worst_share - self.repeated_share) * f64::from(leg.from);
+        let at_risk = self.at_risk + (self.worst_share - self.repeated_share) * f64::from(from);
         spent <= self.limit && (at_risk == 0.0 || spent + at_risk <= OVERDRAFT * self.budget)
     }
 
@@ -123,15 +128,16 @@ fn seen_legs(legs: &TrialLegs, seen: Seen) -> &[Leg] {
     &legs.legs[..legs.legs.len() - usize::from(is_running)]
 }
 
-fn spent(legs: &TrialLegs, seen: Seen, startup: f64) -> f64 {
+fn spent(view: &View, (trial, legs, seen): (&Trial, &TrialLegs, Seen), startup: f64) -> f64 {
     let done = seen_legs(legs, seen);
     let restart = |leg: &Leg| {
-        let again = legs.restarts.get(&leg.from).map(|epochs| f64::from(*epochs) + startup);
+        let again =
+            legs.restarts.get(&leg.from).map(|it| f64::from(view.mark(trial, *it)) + startup);
         again.unwrap_or(0.0) + if leg.from == 0 { startup } else { 0.0 }
     };
     let trained = match legs.legs.get(done.len()) {
-        Some(running) => (running.from + running.epochs).max(seen.epoch),
-        None => seen.epoch + u32::from(seen.state == State::Failed),
+        Some(running) => (view.mark(trial, running.from) + running.epochs).max(seen.mark),
+        None => seen.mark + u32::from(seen.state == State::Failed),
     };
     f64::from(trained) + done.iter().map(restart).sum::<f64>()
 }

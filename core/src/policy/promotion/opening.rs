@@ -6,6 +6,7 @@
 
 use super::{Planner, Step};
 use crate::ids::TrialId;
+use crate::policy::quotas::Ranking;
 use crate::study::Study;
 use crate::study::view::{CURVE_EPOCHS_MIN, State};
 
@@ -30,6 +31,23 @@ fn trainings(study: &Study) -> usize {
 /// Whether the next trial starts before any result is due.
 pub(super) fn is_first_wave(study: &Study) -> bool {
     study.creation.spec.epochs().is_none() && study.legs.trials_len() < wave(study)
+}
+
+/// The opening trains its trials past rungs without comparing them. This removes those from the later `rankings`
+/// that are not within the top `share` of the first, and returns them. They would raise the later rungs' quotas.
+pub(super) fn hold_back(study: &Study, rankings: &mut [Ranking], share: f64) -> Vec<TrialId> {
+    let is_open = study.creation.spec.epochs().is_none();
+    let Some((rung, later)) = rankings.split_first_mut().filter(|_| is_open) else {
+        return Vec::new();
+    };
+    let wave = wave(study);
+    let is_uncompared = |id: &TrialId| {
+        (id.0 as usize) < wave && study.legs.of(*id).is_some_and(|it| it.legs.len() == 1)
+    };
+    let behind = rung.iter().skip((rung.len() as f64 * share).ceil() as usize);
+    let held: Vec<TrialId> = behind.map(|it| it.0).filter(is_uncompared).collect();
+    later.iter_mut().for_each(|ranking| ranking.retain(|it| !held.contains(&it.0)));
+    held
 }
 
 impl Planner<'_> {

@@ -1,17 +1,17 @@
-//! The epochs at which `auto` compares trials, and how many pass each.
+//! The [marks](crate::study::axis) at which `auto` compares trials, and how many pass each.
 
-use super::Planner;
-use super::blind::is_blind;
+use super::blind::{has_front, is_blind};
+use super::{Planner, opening};
 use crate::ids::{Epoch, TrialId};
+use crate::policy::Auto;
 use crate::policy::quotas::{END, Ranking, is_reversed, leader_quota, ranking, survivors_min};
-use crate::policy::{Auto, Boundary};
 use crate::spec::Ranking as RankedBy;
 use crate::study::Study;
 use crate::study::view::{Seen, State, View};
 use crate::trial::Trial;
 
 /// How far apart the rungs are, and how many trials pass each.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 struct Spacing {
     /// The ratio of consecutive rungs' epochs.
     ratio: u32,
@@ -55,7 +55,7 @@ const WINDOWS: [usize; 2] = [1024, 128];
 /// A trial that waits at a rung.
 pub(super) struct Paused {
     pub(super) trial: TrialId,
-    pub(super) epoch: u32,
+    pub(super) mark: u32,
     pub(super) level: usize,
     /// From 0.
     pub(super) rank: usize,
@@ -73,11 +73,14 @@ impl Paused {
 }
 
 /// The active trials, as the rungs rank them.
+#[derive(Default)]
 pub(super) struct Rungs {
     /// The rungs at which trials pause from now on.
     pub(super) epochs: Vec<u32>,
     /// The share of the trials that each is expected to promote.
     pub(super) shares: Vec<f64>,
+    /// If trials start over when they are promoted: each rung with the highest cost within its quota.
+    pub(super) gates: Vec<(u32, f64)>,
     /// From the highest rung to the lowest, and best first.
     pub(super) paused: Vec<Paused>,
     /// How many of the running trials are outside the quota of their last rung.
@@ -120,12 +123,24 @@ impl Rungs {
             if 2.0 * planner.ledger.start_cost(third) > third.into() { SPARSE } else { DENSE };
         let mut epochs = ladder(first, spacing.ratio, view.length.epochs);
         epochs.retain(|epoch| !is_blind(study, view, *epoch));
+        let mut stages: Vec<Option<u32>> =
+            study.trials.iter().map(|trial| stage(study, view, &epochs, trial)).collect();
         // Trials may wait at rungs that a better estimate of the length has removed.
-        let waiting = view.trials.iter().filter(|it| it.state == State::Paused).map(|it| it.epoch);
+        let paused =
+            || (0..).map(TrialId).zip(&view.trials).filter(|it| it.1.state == State::Paused);
+        let waiting = paused().filter_map(|(id, _)| stages[id.0 as usize]);
         let mut levels: Vec<u32> = epochs.iter().copied().chain(waiting).collect();
         levels.sort_unstable();
         levels.dedup();
-        let rankings = rankings(study, view, &levels);
+        let mut rankings = rankings(study, view, &levels);
+        for (level, epoch) in levels.iter().copied().enumerate() {
+            if spec.reinvests() && epochs.contains(&epoch) {
+                let share = spacing.share_at(epoch, view.length.epochs);
+                for id in opening::hold_back(study, &mut rankings[level..], share) {
+                    stages[id.0 as usize] = stages[id.0 as usize].min(Some(epoch));
+                }
+            }
+        }
         // A budget of trials is all there is to compare, so enough of them must survive.
         let started = study.legs.trials_len() as f64;
         let planned = match planner.offer.has_trials_left {
@@ -135,7 +150,12 @@ impl Rungs {
         };
         let is_abundant =
             planner.offer.has_trials_left && (spec.reinvests() || spec.budget.limits_time());
-        let mut rungs = Self { epochs, shares: Vec::new(), paused: Vec::new(), running_ahead: 0 };
+        let mut rungs = Self { epochs, ..Self::default() };
+        for (trial, seen) in paused().filter(|(id, _)| stages[id.0 as usize].is_none()) {
+            let (mark, is_promoted) = (seen.mark, true);
+            let early = Paused { trial, mark, level: 0, rank: 0, turn: 0, quota: 0, is_promoted };
+            rungs.paused.push(early);
+        }
         for (level, epoch) in levels.iter().copied().enumerate().rev() {
             let ranking = &rankings[level];
             let arrived = ranking.len() as f64;
@@ -152,10 +172,10 @@ impl Rungs {
                 let share = least.max(survivors(1.0) as f64 / planned);
                 rungs.shares.insert(0, share.max(by_rank as f64 / arrived.max(1.0)).min(1.0));
             }
-            let seen = |id: &TrialId| view.trials[id.0 as usize];
-            let has_passed = |it: Seen| {
-                it.epoch > epoch
-                    || it.epoch == epoch && matches!(it.state, State::Running(_) | State::Failed)
+            let seen = |id: &TrialId| (stages[id.0 as usize], view.trials[id.0 as usize]);
+            let has_passed = |(stage, it): (Option<u32>, Seen)| {
+                stage > Some(epoch)
+                    || stage == Some(epoch) && matches!(it.state, State::Running(_) | State::Failed)
             };
             let passed = ranking.iter().filter(|(id, _)| has_passed(seen(id))).count();
             let is_full = is_abundant
@@ -168,15 +188,22 @@ impl Rungs {
                 true => f64::INFINITY,
                 false => quota as f64 * if is_full { OPEN_SHARE } else { 1.0 },
             };
+            if spacing == SPARSE && view.axis.is_none() && !has_front(study) {
+                let cost = |(id, _): &(TrialId, f64)| Some(study.cost_at(study.trial(*id)?, epoch));
+                let mut costs: Vec<f64> = ranking.iter().filter_map(cost).collect();
+                costs.sort_by(f64::total_cmp);
+                let last = costs.get((places as usize).min(costs.len()).saturating_sub(1));
+                rungs.gates.extend(last.filter(|it| it.is_finite()).map(|cost| (epoch, *cost)));
+            }
             let next = levels.get(level + 1).copied().unwrap_or(u32::MAX);
             let worst_first = !planner.offer.has_trials_left && is_reversed(&rankings[level..]);
             for (rank, (trial, _)) in ranking.iter().enumerate() {
                 match seen(trial) {
-                    Seen { state: State::Paused, epoch: own } if own == epoch => {
+                    (Some(stage), Seen { state: State::Paused, mark, .. }) if stage == epoch => {
                         let is_promoted = (rank as f64) < places;
                         rungs.paused.push(Paused {
                             trial: *trial,
-                            epoch,
+                            mark,
                             level,
                             rank,
                             turn: if worst_first { ranking.len() - 1 - rank } else { rank },
@@ -184,7 +211,7 @@ impl Rungs {
                             is_promoted,
                         });
                     }
-                    Seen { state: State::Running(_), epoch: own } if own < next => {
+                    (_, Seen { state: State::Running(_), mark, .. }) if mark < next => {
                         rungs.running_ahead += usize::from(rank >= quota);
                     }
                     _ => {}
@@ -207,27 +234,38 @@ impl Rungs {
     }
 }
 
+/// The mark at which a trial is compared. On an axis, that is the last rung that it has passed. `None` if it has no
+/// value at a rung yet.
+fn stage(study: &Study, view: &View, rungs: &[u32], trial: &Trial) -> Option<u32> {
+    let Seen { mark, state, .. } = view.trials[trial.id.0 as usize];
+    if view.axis.is_none() {
+        return Some(mark);
+    }
+    let rung = rungs.iter().copied().rfind(|it| *it <= mark);
+    rung.filter(|it| state != State::Paused || view.costs(study, trial, *it).is_some())
+}
+
 /// The ranking at each of `levels`, and then that of the finished trials. A trial that has finished early
 /// competes at the later rungs with its best value.
 fn rankings(study: &Study, view: &View, levels: &[u32]) -> Vec<Ranking> {
-    let has_front = Boundary { study, trial: TrialId(0), epoch: END, trials: 0 }.prunes_by_front();
+    let has_front = has_front(study);
     let first = study.trials.len().saturating_sub(WINDOWS[usize::from(has_front)]);
     let is_member = |(trial, seen): &(&Trial, &Seen)| {
         trial.id.0 as usize >= first || matches!(seen.state, State::Paused | State::Running(_))
     };
     let mut members: Vec<_> = study.trials.iter().zip(&view.trials).filter(is_member).collect();
     let rank = |epoch: u32| {
-        members.retain(|(_, seen)| seen.epoch >= epoch || seen.state == State::Finished);
+        members.retain(|(_, seen)| seen.mark >= epoch || seen.state == State::Finished);
         if has_front {
             let ids: Vec<TrialId> = members.iter().map(|(trial, _)| trial.id).collect();
             return ranking(study, &ids, Epoch(epoch)).unwrap_or_default();
         }
         let cost = |(trial, seen): &(&Trial, &Seen)| match epoch {
-            u32::MAX => (trial.id, study.final_cost(trial)),
-            _ if seen.epoch < epoch => (trial.id, study.best_cost(trial, seen.epoch)),
-            _ => (trial.id, outlook(study, trial, epoch)),
+            u32::MAX => Some((trial.id, study.final_cost(trial))),
+            _ if seen.mark < epoch => Some((trial.id, study.best_cost(trial, seen.epoch))),
+            _ => Some((trial.id, outlook(study, view, trial, epoch)?)),
         };
-        let mut ranking: Ranking = members.iter().map(cost).collect();
+        let mut ranking: Ranking = members.iter().filter_map(cost).collect();
         ranking.sort_by(|a, b| a.1.total_cmp(&b.1));
         ranking
     };
@@ -235,9 +273,10 @@ fn rankings(study: &Study, view: &View, levels: &[u32]) -> Vec<Ranking> {
 }
 
 /// A trial's cost at a rung, less the gain that the last third of its epochs lets it expect.
-fn outlook(study: &Study, trial: &Trial, epoch: u32) -> f64 {
-    let gain = study.best_cost(trial, (epoch * 2 / 3).max(1)) - study.best_cost(trial, epoch);
-    study.cost_at(trial, epoch) - if gain.is_finite() { GAIN_FACTOR * gain } else { 0.0 }
+fn outlook(study: &Study, view: &View, trial: &Trial, mark: u32) -> Option<f64> {
+    let now = view.costs(study, trial, mark)?;
+    let gain = view.costs(study, trial, (mark * 2 / 3).max(1)).unwrap_or(now).best - now.best;
+    Some(now.latest - if gain.is_finite() { GAIN_FACTOR * gain } else { 0.0 })
 }
 
 /// The trial that must train to its end: the one with the best report, and after it the one with the best model.
