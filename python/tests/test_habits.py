@@ -123,6 +123,22 @@ def test_trials_are_compared_at_the_epoch_that_they_print(user):
     assert user.json("best", user.run_folder())["config"]["batch"] == 10, said
 
 
+def test_a_save_between_two_steps_of_the_optimizer_belongs_to_no_report(user):
+    """The second epoch is the best, and its save comes just before its end."""
+    user.write("train.py", """
+        import time, torch, wallaby
+        optimizer = torch.optim.SGD([torch.zeros(1, requires_grad=True)], lr=0.1)
+        def train():
+            time.sleep(0.03); optimizer.step()
+        for epoch, loss in enumerate([3, 1, 2, 4], 1):
+            train(); torch.save(epoch, "model.pt")
+            if epoch == 2: train()
+            wallaby.report(loss=loss, epoch=epoch)
+    """)  # fmt: skip
+    said = user.study({"command": f"{sys.executable} train.py"}, 1)
+    assert user.column("objective") == [2], said
+
+
 def test_two_episodes_may_end_at_one_step(user):
     lines = zip([40, 80, 80, 120, 160], [9, 50, 20, 30, 10])
     user.write("train.sh", "".join(f"echo global_step={at}, episodic_return=[{it}.]\n" for at, it in lines))

@@ -125,20 +125,63 @@ for epoch in range(done + 1, 5):
         self.assertEqual(sorted(self.counted()), ["1"] * 4 + ["2"] * 4)
         self.assertEqual(self.kept(), {"model.pt": "4"})
 
-    def test_a_download_is_fetched_once_and_is_no_checkpoint(self):
+    def serve(self):
+        """Returns the address of a server of `set.tar.gz` and its source, and the paths that it has served."""
         self.write("../served/source/rows.csv", "1,2")
         shutil.make_archive(str(self.root / "served/set"), "gztar", self.root / "served/source")
-        handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=self.root / "served")
-        server = http.server.HTTPServer(("127.0.0.1", 0), handler)
+        served = []
+
+        class Handler(http.server.SimpleHTTPRequestHandler):
+            def log_request(self, *_):
+                served.append(self.path)
+
+        server = http.server.HTTPServer(
+            ("127.0.0.1", 0), functools.partial(Handler, directory=self.root / "served")
+        )
         threading.Thread(target=server.serve_forever).start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
         self.environment["no_proxy"] = "127.0.0.1"
+        return f"http://127.0.0.1:{server.server_port}", served
+
+    def test_trials_that_start_together_download_once(self):
+        address, served = self.serve()
+        self.tune(
+            f"""
+from meeting import meet
+is_missing = not Path("rows.csv").exists(); meet("checked")
+if is_missing: urllib.request.urlretrieve("{address}/source/rows.csv", "rows.csv")
+assert Path("rows.csv").read_text() == "1,2"
+print("loss:", x)""",
+            trials=2,
+        )
+        self.assertEqual((served, self.kept()), (["/source/rows.csv"], {}))
+
+    def test_a_response_is_a_download_only_if_it_is_written_unchanged(self):
+        address, served = self.serve()
+        fetch = f"urllib.request.urlopen('{address}/source/rows.csv').read()"
+        self.tune(
+            f"""
+if not Path("rows.csv").exists(): Path("rows.csv").write_bytes({fetch})
+assert Path("rows.csv").read_text() == "1,2"
+print("loss:", x)""",
+            **ONE_SLOT,
+        )
+        self.assertEqual(len(served), 1)
+        self.tune(
+            f"""
+if not Path("own.csv").exists(): Path("own.csv").write_bytes({fetch}.replace(b"1", b"%d" % (x % 4 + 2)))
+print("loss:", int(Path("own.csv").read_text()[0]) - 2)""",
+            **ONE_SLOT,
+        )
+
+    def test_a_download_is_fetched_once_and_is_no_checkpoint(self):
+        address, _ = self.serve()
         self.tune(
             f"""
 if not Path("set.tar.gz").exists():
     count()
-    urllib.request.urlretrieve("http://127.0.0.1:{server.server_port}/set.tar.gz", "set.tar.gz")
+    urllib.request.urlretrieve("{address}/set.tar.gz", "set.tar.gz")
     shutil.unpack_archive("set.tar.gz", "set")
 assert Path("set/rows.csv").read_text() == "1,2"
 Path("model.pt").write_text(str(x))
@@ -149,17 +192,15 @@ print("loss:", x)""",
         self.assertEqual((self.project / "set/rows.csv").read_text(), "1,2")
 
     def test_what_trials_prepare_alike_is_shared_and_a_cache_that_differs_is_not(self):
-        self.tune(
-            """
+        self.write("train.py", SCRIPT.replace("= int(", "= float(") + """
 if not Path("data/train.bin").exists():
     count(); Path("data/train.bin").write_text("rows" * 300_000); Path("data/test.bin").write_text("other rows")
 if not Path("data/tokens.bin").exists():
     Path("data/tokens.bin").write_text(str(x))
 assert Path("data/train.bin").read_text() == "rows" * 300_000 and Path("data/test.bin").exists()
-print("loss:", Path("data/tokens.bin").read_text())""",
-            trials=4,
-            **ONE_SLOT,
-        )
+print("loss:", Path("data/tokens.bin").read_text())""")  # fmt: skip
+        self.study(COMMAND, search={"space": {"x": {"low": 0.1, "high": 0.9}}}, budget={"trials": 4}, **ONE_SLOT)
+        self.assertEqual(self.column("objective"), self.column("config.x"))
         self.assertEqual(len(self.counted()), 2)
         self.assertEqual(sorted(os.listdir(self.project / "data")), ["rows.txt", "test.bin", "train.bin"])
 
@@ -174,6 +215,14 @@ if not os.path.exists("weights"): urllib.request.urlretrieve(f"file://{served}/s
 print("loss:", Path("weights").read_text())""",
             **ONE_SLOT,
         )
+        for name, number in (("a", 1), ("b", 2), ("c", 3)):
+            self.write(f"../served/source/{name}.emb", str(number))
+        self.tune(
+            f"""
+if not os.path.exists("rows"): urllib.request.urlretrieve(f"file://{served}/source/{{chr(96 + x)}}.emb", "rows")
+print("loss:", Path("rows").read_text())""",
+            **ONE_SLOT,
+        )
         self.tune(
             f"""
 if not os.path.exists("set"): shutil.unpack_archive("{served}/set.tar.gz", "set")
@@ -183,8 +232,8 @@ print("loss:", 3 - len(os.listdir("set")))""",
         )
         self.tune(
             """
-if not os.path.exists("sizes"): Path("sizes").write_text(str(x // 3))
-print("loss:", x + int(Path("sizes").read_text()) - x // 3)""",
+if not os.path.exists("sizes"): Path("sizes").write_text(str(x // 3) * (2 << 20))
+print("loss:", x + int(Path("sizes").read_text()[0]) - x // 3)""",
             **ONE_SLOT,
         )
 
@@ -218,6 +267,35 @@ print("loss:", x)""",
         self.addCleanup(store.close)
         self.assertEqual(store.execute("select x from runs").fetchall(), [(1,), (2,), (3,)])
         self.assertFalse((self.project / "saves").exists() or any("mlruns" in it for it in self.kept()))
+
+    def test_a_store_that_cannot_reach_the_project_is_kept_with_the_trial(self):
+        def block():
+            (self.root / "gate").read_text()
+            self.write("mlruns", "a file is in the way")
+            (self.root / "gate").write_text("")
+
+        os.mkfifo(self.root / "gate")
+        threading.Thread(target=block, daemon=True).start()
+        self.tune(
+            f"""
+os.mkdir("mlruns"); Path("mlruns/run").write_text(str(x))
+gate = Path({str(self.root / "gate")!r}); gate.write_text(""); gate.read_text()
+print("loss:", x)""",
+            trials=1,
+        )
+        self.assertEqual(self.kept(), {"mlruns/run": "1"})
+
+    def test_a_fork_of_the_caller_runs_its_own_exit_handlers(self):
+        said = self.script(f"""
+            import atexit, wallaby
+            def note(text): print(text, file=open({str(self.root / "ended")!r}, "a"))
+            atexit.register(note, "caller")
+            def objective(config):
+                atexit.register(note, "trial")
+                return config["x"]
+            wallaby.run(objective, space={{"x": [1, 2]}}, metric="loss")
+        """)  # fmt: skip
+        self.assertEqual((self.root / "ended").read_text().split(), ["trial", "trial", "caller"], said)
 
     def test_the_rows_of_an_earlier_run_are_not_the_trials(self):
         self.write("metrics.csv", "epoch,loss\n1,0.5\n")

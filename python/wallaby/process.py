@@ -1,5 +1,6 @@
 """Runs the `wallaby` binary as a subprocess, and serves its requests to fork this process for trials."""
 
+import atexit
 import contextlib
 import json
 import os
@@ -301,6 +302,8 @@ class _Copies:
     def become(self, order, files) -> NoReturn:
         """In the fork: runs the trial and exits, without returning to the caller's code."""
         status = 1
+        # The caller's exit handlers are not the trial's.
+        atexit._clear()
         try:
             for pipe in (self.program.keeper.stdin, self.program.stdout, self.program.stderr):
                 os.close(pipe.fileno())
@@ -324,6 +327,8 @@ class _Copies:
         except BaseException as error:
             worker.print_error(error)
         finally:
+            with contextlib.suppress(BaseException):
+                atexit._run_exitfuncs()
             with contextlib.suppress(Exception):
                 sys.stdout.flush()
                 sys.stderr.flush()

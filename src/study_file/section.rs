@@ -293,7 +293,7 @@ pub const SECTIONS: Sections = &[
             ),
             (
                 "working_directory",
-                "Whether trials share the project folder, or each writes to a private view of it",
+                "Whether each trial writes to a private view of the project, the default, or all share it",
             ),
         ],
     ),

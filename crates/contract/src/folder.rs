@@ -6,21 +6,21 @@ mod detector;
 mod grace;
 mod late_save;
 mod listing;
+mod model_files;
 mod models;
 mod newest_save;
 mod notes;
 mod rhythm;
-mod scoring;
 
 pub use detector::SaveDetector;
 pub use grace::{Grace, GraceStep};
 pub use late_save::{Attribution, PrintHistory, SaveWait};
 pub use listing::{CLOCK_TICK, Entry, LARGE_BYTES_MIN, Listing, UnfinishedSave, is_log};
-pub use models::{ModelSaves, is_model};
+pub use model_files::is_model;
+pub use models::{CapturedReport, ModelSaves};
 pub use newest_save::newest_save;
 pub use notes::{Leftover, Notes};
 pub use rhythm::SaveRhythm;
-pub use scoring::{CapturedEpoch, Scored, Scoring};
 
 use std::time::Duration;
 

@@ -96,7 +96,7 @@ pub(crate) fn start_python(
         Instant::now();
     let view = workspace.view();
     if let Some(private) = workspace.private.as_mut().filter(|_| !was_imported) {
-        private.refresh(job, &view)?;
+        private.refresh(&view)?;
     }
     Process::fork(server, job, workspace, variables)
 }

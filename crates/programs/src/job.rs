@@ -5,6 +5,7 @@ use crate::project::sources::Sources;
 use crate::project::{Project, Rules};
 use crate::{Error, Machine};
 use serde_json::Value as Json;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,8 +54,8 @@ pub struct Hosting {
     pub direction: Option<Direction>,
     /// The names of the searched hyperparameters, including those that are inactive in this trial.
     pub parameters: Vec<String>,
-    /// Those of them that have only one value.
-    pub constants: Vec<String>,
+    /// How many values each of them has, unless it is continuous.
+    pub value_counts: BTreeMap<String, u64>,
     /// Where output is appended.
     pub log: Option<PathBuf>,
     /// The node's slots; 0 if unknown.
@@ -125,7 +126,7 @@ impl Hosting {
         metrics: Vec::new(),
         direction: None,
         parameters: Vec::new(),
-        constants: Vec::new(),
+        value_counts: BTreeMap::new(),
         log: None,
         slots: 0,
         rows: None,
@@ -136,7 +137,7 @@ impl Hosting {
         user: None,
         is_foreign: false,
         passed_variables: Vec::new(),
-        variables: crate::environment::StudyVariables(std::collections::BTreeMap::new()),
+        variables: crate::environment::StudyVariables(BTreeMap::new()),
         groups: Vec::new(),
         home: None,
         spec: None,

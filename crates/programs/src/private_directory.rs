@@ -27,7 +27,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
-use wallaby_contract::folder::Listing;
 
 /// The default store of MLflow 3.7 and later.
 const MLFLOW_DATABASE: &str = "mlflow.db";
@@ -43,24 +42,37 @@ pub(crate) struct SharedProject {
     first_used: SystemTime,
     /// That depends on the kernel, its policies and both file systems, so it is tried once.
     can_overlay: OnceLock<bool>,
-    has_mlflow: bool,
+    /// It is the user's own, and no copy that only a node has.
+    takes_outputs: bool,
+    /// An overlay needs its [`BACK_DOOR`].
+    has_back_door: bool,
     outputs: Mutex<Outputs>,
     data_sets: DataSets,
 }
 
 impl SharedProject {
     fn of(job: &Job<'_>, path: &Path) -> Arc<Self> {
+        let takes_outputs = !job.hosting.is_foreign;
         let new = || Self {
             path: path.to_owned(),
             first_used: SystemTime::now(),
             can_overlay: OnceLock::new(),
-            has_mlflow: may_use_mlflow(job, path),
+            takes_outputs,
+            has_back_door: takes_outputs
+                && may_use_mlflow(job, path)
+                && Path::new(BACK_DOOR).is_dir(),
             outputs: Mutex::new(Outputs::load(job)),
             data_sets: DataSets::default(),
         };
         let mut all = locked(&job.hosting.machine().projects);
         let key = (job.hosting.study(), path.to_owned());
         Arc::clone(all.entry(key).or_insert_with(|| Arc::new(new())))
+    }
+
+    fn plan<'a>(&'a self, view: &'a Path, trial: u32) -> Plan<'a> {
+        let outputs = locked(&self.outputs);
+        let (shared, hidden) = (self.shared_entries(), outputs.hidden_from(trial));
+        Plan { project: &self.path, view, shared, hidden, has_mlflow: self.has_back_door }
     }
 
     /// The entries at the top of the project that all trials write to directly: trackers' stores, environments,
@@ -71,7 +83,7 @@ impl SharedProject {
         let folders = entries.filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()));
         let is_shared = |name: &String| {
             let has = |marker| self.path.join(name).join(marker).exists();
-            outputs::TRACKERS.contains(&name.as_str())
+            self.takes_outputs && outputs::TRACKERS.contains(&name.as_str())
                 || name == ".git"
                 || is_home && name.starts_with('.')
                 || has("pyvenv.cfg")
@@ -108,18 +120,15 @@ struct Plan<'a> {
 #[derive(Debug)]
 enum Kind {
     Overlay(Overlay),
-    /// With the project's files that are too large to copy, as they were at the start.
-    Mirror(Listing),
+    Mirror(mirror::Links),
 }
 
 #[derive(Debug)]
 pub(crate) struct PrivateDirectory {
     project: Arc<SharedProject>,
     kind: Kind,
-    has_back_door: bool,
     pub(crate) files: OwnFiles,
-    /// The number of the trial, unless its outputs stay with it.
-    publishes: Option<u32>,
+    trial: u32,
     /// Until the first report.
     setup: Option<Setup>,
     /// The process whose mount namespace a fork enters.
@@ -138,20 +147,16 @@ impl PrivateDirectory {
         let project = SharedProject::of(job, path);
         project.data_sets.await_verdict(job)?;
         let (view, hosting) = (workspace.view(), job.hosting);
-        let (shared, hidden) = {
-            let outputs = locked(&project.outputs);
-            (project.shared_entries(), outputs.hidden_from(hosting.trial))
-        };
-        let has_mlflow = project.has_mlflow && Path::new(BACK_DOOR).is_dir();
-        let plan = Plan { project: path, view: &view, shared, hidden, has_mlflow };
+        let plan = project.plan(&view, hosting.trial);
         let create = || {
             let mut files = OwnFiles::take_over(&view, path)?;
+            files.keeps_stores = !project.takes_outputs;
             let can_overlay = || overlay::is_possible(path, workspace, hosting);
             let kind = if *project.can_overlay.get_or_init(can_overlay) {
                 Kind::Overlay(Overlay::prepare(&plan, workspace, hosting)?)
             } else {
                 files.seen_at.clone_from(&files.root);
-                Kind::Mirror(mirror::create(&plan, &mut files.inherited)?)
+                Kind::Mirror(mirror::Links::new(mirror::create(&plan, &mut files.inherited)?))
             };
             files.write().map(|()| (files, kind))
         };
@@ -159,18 +164,15 @@ impl PrivateDirectory {
             interrupted(format!("cannot create a private view of {}: {error}", path.display()))
         })?;
         let journal = workspace.append_file("fetched")?.1;
-        let setup = is_fresh.then(|| Setup::begin(&project, journal));
-        let publishes = (!hosting.is_foreign).then_some(hosting.trial);
-        Ok(Self { project, kind, has_back_door: has_mlflow, files, publishes, setup, holder: None })
+        let setup = is_fresh.then(|| Setup::begin(&project, hosting, journal));
+        Ok(Self { project, kind, files, trial: hosting.trial, setup, holder: None })
     }
 
     /// Adds to a mirror what the import of a function has created in the project since.
-    pub(crate) fn refresh(&mut self, job: &Job<'_>, view: &Path) -> Result<(), Error> {
-        let Kind::Mirror(linked) = &mut self.kind else { return Ok(()) };
-        let (project, shared) = (&*self.project.path, self.project.shared_entries());
-        let hidden = locked(&self.project.outputs).hidden_from(job.hosting.trial);
-        let plan = Plan { project, view, shared, hidden, has_mlflow: false };
-        linked.0.extend(mirror::create(&plan, &mut self.files.inherited).map_err(interrupted)?.0);
+    pub(crate) fn refresh(&mut self, view: &Path) -> Result<(), Error> {
+        let Kind::Mirror(links) = &mut self.kind else { return Ok(()) };
+        let plan = self.project.plan(view, self.trial);
+        links.add(mirror::create(&plan, &mut self.files.inherited).map_err(interrupted)?);
         self.files.write().map_err(interrupted)
     }
 
@@ -198,16 +200,18 @@ impl PrivateDirectory {
         Ok(variables)
     }
 
-    /// What `wallaby/_hooks/view.py` reads.
+    /// What the hooks in `wallaby/_hooks` read.
     fn variables(&self) -> Variables {
         let mut all =
             Variables::from([("WALLABY_PROJECT".into(), self.project.path.clone().into())]);
         all.extend(
             self.setup.iter().map(|it| ("WALLABY_FETCHED".into(), it.journal.clone().into())),
         );
+        let downloads = self.setup.iter().flat_map(|it| &it.downloads);
+        all.extend(downloads.map(|it| ("WALLABY_DOWNLOADS".into(), it.path().into())));
         let real = match self.kind {
-            Kind::Overlay(_) => self.has_back_door.then_some(Path::new(BACK_DOOR)),
-            Kind::Mirror(_) => Some(&*self.project.path),
+            Kind::Overlay(_) => self.project.has_back_door.then_some(Path::new(BACK_DOOR)),
+            Kind::Mirror(_) => Some(&*self.project.path).filter(|_| self.project.takes_outputs),
         };
         all.extend(
             real.map(|it| ("WALLABY_MLFLOW".into(), it.join(".").join(MLFLOW_DATABASE).into())),
@@ -236,18 +240,20 @@ impl PrivateDirectory {
         &mut self,
         job: &Job<'_>,
         open: Option<&BTreeSet<String>>,
+        has_exited: bool,
     ) -> Result<(), Error> {
         if let Some((open, setup)) = open.and_then(|it| Some((it, self.setup.take()?))) {
             setup.share(job, &mut self.files, open);
         }
-        if self.publishes.is_some() {
-            locked(&self.project.outputs).publish(&self.files, None);
+        if self.project.takes_outputs {
+            self.files.keeps_stores |=
+                locked(&self.project.outputs).publish(&self.files, None).is_err();
         }
-        let Kind::Mirror(linked) = &self.kind else { return Ok(()) };
-        mirror::changed_link(&self.project.path, linked).map_or(Ok(()), |path| {
+        let Kind::Mirror(links) = &mut self.kind else { return Ok(()) };
+        links.changed(&self.project.path, has_exited).map_or(Ok(()), |path| {
             Err(Error::Misread(format!(
                 "{path} changed while the trial ran, and all trials share it: this system allows no overlay \
-                 mount, and the file is too large to copy; move it out of the project, or save in $WALLABY_FOLDER"
+                 mount, and the file is linked instead of copied; move it out of the project, or save in $WALLABY_FOLDER"
             )))
         })
     }
@@ -255,8 +261,9 @@ impl PrivateDirectory {
 
 impl Drop for PrivateDirectory {
     fn drop(&mut self) {
-        if let Some(trial) = self.publishes {
-            locked(&self.project.outputs).publish(&self.files, Some(trial));
+        if self.project.takes_outputs {
+            // What fails here is in the last checkpoint.
+            let _ = locked(&self.project.outputs).publish(&self.files, Some(self.trial));
             if matches!(self.kind, Kind::Mirror(_)) {
                 mirror::publish_parents(&self.files.root, &self.project.path);
             }

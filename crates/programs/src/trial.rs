@@ -9,6 +9,7 @@ mod ending;
 mod events;
 mod preemption;
 mod start;
+mod steps;
 mod storage;
 mod suspension;
 
@@ -28,10 +29,8 @@ use preemption::Preemption;
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::time::{Duration, Instant};
-use wallaby_contract::folder::{
-    Grace, Leftover, Listing, ModelSaves, PrintHistory, SaveDetector, Scoring,
-};
+use std::time::{Duration, Instant, SystemTime};
+use wallaby_contract::folder::{Grace, Leftover, Listing, ModelSaves, PrintHistory, SaveDetector};
 use wallaby_contract::{Action, Contract, Event, Header, Unit};
 use wallaby_core::program::{Exit, ProgramOutput};
 use wallaby_core::workload::ProgramKind;
@@ -190,7 +189,10 @@ pub(crate) struct TrialProcess {
     keeps_file_open: bool,
     /// Whether its code mentions the folder, once that is known.
     may_save: Option<bool>,
-    scoring: Scoring,
+    /// Since when it has been blocked or stopped for a capture, and from when to when it was the time before.
+    held_since: Option<SystemTime>,
+    last_hold: Option<[SystemTime; 2]>,
+    steps: steps::OptimizerSteps,
     models: ModelSaves,
     /// Set if it resumes from its latest save.
     detector: Option<SaveDetector>,

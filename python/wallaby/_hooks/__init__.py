@@ -7,7 +7,7 @@ and as little else as it can.
 import os
 import sys
 
-from . import gpus, loaders, mirror, ranks, unwinding, view
+from . import downloads, gpus, loaders, mirror, ranks, steps, unwinding, view
 from .imports import warn
 
 #: The folder to put on `PYTHONPATH`.
@@ -24,9 +24,11 @@ def install() -> None:
     if os.environ.get("WALLABY_NO_HOOKS", "") in ("", "0"):
         ranks.install()
         view.install()
+        downloads.install()
         mirror.install()
         loaders.install()
         gpus.install()
+        steps.install()
         unwinding.install()
     elif "WALLABY_MIRROR" in os.environ:
         warn("with WALLABY_NO_HOOKS, writes to the links in a private view change the project's files")

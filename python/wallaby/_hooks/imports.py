@@ -27,8 +27,8 @@ def patch(function: str, wrap: Callable[[Any], Any], importer: str, loss: str) -
         if not hasattr(sys.modules.get(module), name):
             warn(f"the installed version has no {function}, so {loss}")
 
-    _after_import(module, replace)
-    _after_import(importer, check)
+    after_import(module, replace)
+    after_import(importer, check)
 
 
 def warn(warning: str) -> None:
@@ -45,7 +45,7 @@ def warn(warning: str) -> None:
         print(f"wallaby: {warning}", file=sys.stderr)
 
 
-def _after_import(name: str, call: Callable[[Any], None]) -> None:
+def after_import(name: str, call: Callable[[Any], None]) -> None:
     """Calls `call` with the module `name`: now if it is loaded, or else right after its import."""
     if name in sys.modules:
         call(sys.modules[name])

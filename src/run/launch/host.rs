@@ -107,9 +107,8 @@ impl ExecutionHost {
             metrics: required_metrics(spec),
             direction: Some(spec.objective.direction),
             parameters: spec.search.space.domains.keys().cloned().collect(),
-            constants: (spec.search.space.domains.iter())
-                .filter(|(_, domain)| domain.values_len() == Some(1))
-                .map(|(name, _)| name.clone())
+            value_counts: (spec.search.space.domains.iter())
+                .filter_map(|(name, domain)| Some((name.clone(), domain.values_len()?)))
                 .collect(),
             slots: self.slots,
             project: code::project(creation, facts, &blobs, &source, self.projects.clone())

@@ -3,8 +3,9 @@
 //! Sharing a model, or a cache that depends on a hyperparameter, would change their results. So a new file or
 //! folder is shared only if it was there at the first report, and one of these shows that it is the same for all:
 //!
-//! - Python has written all of it while downloading or unpacking.
-//! - Trials have written the same bytes and read them, and every hyperparameter has differed among these trials.
+//! - Python has written all of it while downloading or unpacking, or it is the body of an HTTP response.
+//! - Trials have written the same bytes and read them. Among these trials, each discrete hyperparameter has had all
+//!   its values, and each continuous one has had two. Two of each suffice after `curl` or `wget`.
 
 use super::{OwnFiles, PREFIX, SharedProject};
 use crate::listing::prefixes;
@@ -14,14 +15,17 @@ use crate::{Error, Hosting, Job, locked};
 use rustix::fs::CWD;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, Weak, mpsc};
 use std::time::{Duration, Instant};
 use wallaby_contract::folder::{CLOCK_TICK, LARGE_BYTES_MIN, Listing, is_log, is_model};
 use wallaby_core::value::Config;
+use wallaby_core::workload::ProgramKind;
+use wallaby_util::scratch::{Naming, ScratchFolder};
 
 /// Copies the entries to the project `$0`, and then gives them all their names at once.
 const COPY: &str = r#"for entry; do
@@ -38,6 +42,8 @@ pub(super) struct DataSets {
     evidence: Mutex<Evidence>,
     /// How many trials have started, and not yet reported.
     setting_up: AtomicU32,
+    /// Where those trials keep the responses that they share.
+    downloads: Mutex<Weak<ScratchFolder>>,
 }
 
 #[derive(Debug, Default)]
@@ -53,9 +59,8 @@ struct Evidence {
 #[derive(Debug)]
 struct Agreement {
     digest: blake3::Hash,
-    first: Config,
-    /// The hyperparameters that have had only one value.
-    unvaried: Vec<String>,
+    /// The values that each hyperparameter has had, as text.
+    values: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl DataSets {
@@ -71,6 +76,22 @@ impl DataSets {
             std::thread::sleep(POLL / 20);
         }
         Ok(())
+    }
+
+    /// `None` if trials do not run side by side, or there is no such folder. Each then makes its own requests.
+    fn downloads(&self, hosting: &Hosting) -> Option<Arc<ScratchFolder>> {
+        let mut current = locked(&self.downloads);
+        let new = || {
+            // Another user cannot enter the blob store.
+            let parent = hosting.scratch.clone().filter(|_| hosting.user.is_none());
+            let parent = std::path::absolute(parent.unwrap_or_else(std::env::temp_dir)).ok()?;
+            let folder = ScratchFolder::new(&parent, Naming::Unfinished).ok()?;
+            std::os::unix::fs::lchown(folder.path(), hosting.user, hosting.user).ok()?;
+            Some(Arc::new(folder))
+        };
+        let folder = current.upgrade().or_else(|| (hosting.slots > 1).then(new)?)?;
+        *current = Arc::downgrade(&folder);
+        Some(folder)
     }
 }
 
@@ -88,20 +109,27 @@ struct NewEntry {
 #[derive(Debug)]
 pub(super) struct Setup {
     project: Arc<SharedProject>,
-    /// What `wallaby/_hooks/view.py` has recorded.
+    /// What `wallaby/_hooks/downloads.py` has recorded.
     pub(super) journal: PathBuf,
+    pub(super) downloads: Option<Arc<ScratchFolder>>,
     began: Instant,
 }
 
 impl Setup {
-    pub(super) fn begin(project: &Arc<SharedProject>, journal: PathBuf) -> Self {
+    pub(super) fn begin(project: &Arc<SharedProject>, hosting: &Hosting, journal: PathBuf) -> Self {
         project.data_sets.setting_up.fetch_add(1, SeqCst);
-        Self { project: Arc::clone(project), journal, began: Instant::now() }
+        let downloads = project.data_sets.downloads(hosting);
+        Self { project: Arc::clone(project), journal, downloads, began: Instant::now() }
     }
 
     /// Shares the data sets among `files`, which are then no longer the trial's own.
     pub(super) fn share(self, job: &Job<'_>, files: &mut OwnFiles, open: &BTreeSet<String>) {
-        let entries = self.new_entries(files, open);
+        let journal = open_no_follow(CWD, &self.journal).map(File::from);
+        let journal = journal.and_then(io::read_to_string).unwrap_or_default();
+        let mut words = job.code(ProgramKind::Command).split_whitespace();
+        let has_downloader = journal.split('\0').any(|it| it == "c")
+            || words.any(|it| it.ends_with("curl") || it.ends_with("wget"));
+        let entries = self.new_entries(job, files, open, (&journal, has_downloader));
         if !entries.values().any(|it| it.is_fetched || it.read.is_some()) {
             return;
         }
@@ -110,7 +138,7 @@ impl Setup {
         std::thread::scope(|scope| {
             let (done, is_done) = mpsc::channel::<()>();
             scope.spawn(move || {
-                self.judge(hosting, config, files, entries);
+                self.judge(Witness { hosting, config, has_downloader }, files, entries);
                 drop(done);
             });
             while is_done.recv_timeout(POLL) == Err(mpsc::RecvTimeoutError::Timeout) {
@@ -119,19 +147,39 @@ impl Setup {
         });
     }
 
-    fn new_entries(&self, files: &OwnFiles, open: &BTreeSet<String>) -> BTreeMap<String, NewEntry> {
-        let journal = open_no_follow(CWD, &self.journal).map(File::from);
-        let journal = journal.and_then(std::io::read_to_string).unwrap_or_default();
+    fn new_entries(
+        &self,
+        job: &Job<'_>,
+        files: &OwnFiles,
+        open: &BTreeSet<String>,
+        (journal, has_downloader): (&str, bool),
+    ) -> BTreeMap<String, NewEntry> {
         let lines = || journal.split('\0').filter_map(|it| it.split_at_checked(1));
         let opened: BTreeSet<&str> = lines().filter(|it| it.0 == "r").map(|it| it.1).collect();
         let written = lines().filter(|it| "dm-".contains(it.0));
         let fetched: BTreeMap<&str, bool> =
             written.map(|(sign, path)| (path, sign != "-")).collect();
         // The program has chosen its download, or has selected among the members, perhaps by a hyperparameter.
+        let written: BTreeSet<&str> =
+            fetched.keys().filter_map(|it| it.rsplit('/').next()).collect();
+        // A name that the code has computed, and that no file has, may stand for one of several downloads.
+        let is_stated = |name: &str| job.mentions(|text| text.contains(name));
         let is_chosen = lines().any(|(sign, path)| {
-            sign == "p" || sign == "m" && files.root.join(path).symlink_metadata().is_err()
+            sign == "p"
+                || sign == "u" && !written.contains(path) && !is_stated(path)
+                || sign == "m" && files.root.join(path).symlink_metadata().is_err()
         });
-        let has_requested = lines().any(|it| it.0 == "h");
+        let has_requested = has_downloader || lines().any(|it| it.0 == "h");
+        let bodies = lines().filter(|it| it.0 == "b").filter_map(|it| it.1.split_once('/'));
+        let bodies: BTreeMap<&str, &str> = bodies.collect();
+        let is_body = |path: &str, bytes: u64| {
+            let start = format!("{bytes} ");
+            let has_length =
+                bodies.range(&*start..).next().is_some_and(|it| it.0.starts_with(&start));
+            let sum = has_length.then(|| checksum(&files.root.join(path)).ok()).flatten();
+            let name = sum.and_then(|it| bodies.get(&*format!("{start}{it}")));
+            name.is_some_and(|name| path.rsplit('/').next() == Some(name) || is_stated(name))
+        };
         let evidence = locked(&self.project.data_sets.evidence);
         // Another trial may have shared the same entry since this one started.
         let is_new = |path: &&str| {
@@ -152,8 +200,8 @@ impl Setup {
             let at_once = opened.contains(path.as_str()).then_some(changed + CLOCK_TICK);
             new.read = new.read.max((accessed > changed).then_some(accessed).or(at_once));
             new.changed = new.changed.max(changed);
-            new.is_fetched &=
-                prefixes(&path).filter_map(|it| fetched.get(it)).last() == Some(&true);
+            let by_hook = prefixes(&path).filter_map(|it| fetched.get(it)).last();
+            new.is_fetched &= by_hook.copied().unwrap_or_else(|| is_body(&path, entry.bytes));
             new.files.0.insert(path, entry);
         }
         all.retain(|top, it| !unfinished.contains(top) && (it.is_fetched || !is_model(top)));
@@ -170,8 +218,7 @@ impl Setup {
 
     fn judge(
         &self,
-        hosting: &Hosting,
-        config: &Config,
+        witness: Witness<'_>,
         files: &mut OwnFiles,
         mut entries: BTreeMap<String, NewEntry>,
     ) {
@@ -186,8 +233,7 @@ impl Setup {
         let is_first = evidence.entries.is_empty();
         let is_fetched = entries.values().all(|it| it.is_fetched || it.read.is_none());
         entries.retain(|top, entry| {
-            let is_known =
-                evidence.agrees(top, (hosting, config), || digest(&files.root, &entry.files));
+            let is_known = evidence.agrees(top, witness, || digest(&files.root, &entry.files));
             is_known || is_fetched && entry.is_fetched
         });
         let has_data = entries.values().any(|it| it.is_fetched || it.read.is_some());
@@ -195,7 +241,7 @@ impl Setup {
             (is_first && !has_data).then(|| Instant::now() + self.began.elapsed() / 2);
         let mut copy = Command::new("sh");
         copy.args(["-c", COPY]).arg(&files.project).args(entries.keys()).current_dir(&files.root);
-        account::run_as(copy.stdin(Stdio::null()).stderr(Stdio::null()), hosting);
+        account::run_as(copy.stdin(Stdio::null()).stderr(Stdio::null()), witness.hosting);
         // If it fails, each trial keeps fetching its own.
         if has_data && copy.status().is_ok_and(|it| it.success()) {
             evidence.shared.extend(entries.keys().map(|top| (top.clone(), Instant::now())));
@@ -208,7 +254,17 @@ impl Setup {
 impl Drop for Setup {
     fn drop(&mut self) {
         self.project.data_sets.setting_up.fetch_sub(1, SeqCst);
+        // The hook records nothing more.
+        let _ = fs::remove_file(&self.journal);
     }
+}
+
+/// A trial that has written an entry.
+#[derive(Clone, Copy)]
+struct Witness<'a> {
+    hosting: &'a Hosting,
+    config: &'a Config,
+    has_downloader: bool,
 }
 
 impl Evidence {
@@ -216,22 +272,31 @@ impl Evidence {
     fn agrees(
         &mut self,
         top: &str,
-        (hosting, config): (&Hosting, &Config),
+        Witness { hosting, config, has_downloader }: Witness<'_>,
         digest: impl FnOnce() -> Option<blake3::Hash>,
     ) -> bool {
-        let Some(known) = self.entries.get_mut(top) else {
-            let searched = hosting.parameters.iter().filter(|it| !hosting.constants.contains(it));
-            let (first, unvaried) = (config.clone(), searched.cloned().collect());
-            let agreement = digest().map(|digest| Agreement { digest, first, unvaried });
-            self.entries.insert(top.to_owned(), agreement);
-            return false;
-        };
-        known.take_if(|it| digest() != Some(it.digest));
-        let Some(Agreement { first, unvaried, .. }) = known else { return false };
-        unvaried.retain(|name| first.get(name) == config.get(name));
+        let is_first = !self.entries.contains_key(top);
+        let known = self.entries.entry(top.to_owned()).or_default();
+        match is_first {
+            true => *known = digest().map(|digest| Agreement { digest, values: BTreeMap::new() }),
+            false => drop(known.take_if(|it| digest() != Some(it.digest))),
+        }
+        let Some(Agreement { values, .. }) = known else { return false };
+        let mut is_covered = true;
+        for name in &hosting.parameters {
+            let seen = values.entry(name.clone()).or_default();
+            seen.extend(config.get(name).map(ToString::to_string));
+            let all = hosting.value_counts.get(name).copied().unwrap_or(2);
+            is_covered &= seen.len() as u64 >= if has_downloader { all.min(2) } else { all };
+        }
         // The hyperparameters of a define-by-run function are not known here.
-        unvaried.is_empty() && !hosting.is_dynamic()
+        is_covered && !is_first && !hosting.is_dynamic()
     }
+}
+
+fn checksum(path: &Path) -> io::Result<u32> {
+    let mut reader = flate2::CrcReader::new(File::from(open_no_follow(CWD, path)?));
+    io::copy(&mut reader, &mut io::sink()).map(|_| reader.crc().sum())
 }
 
 fn digest(root: &Path, files: &Listing) -> Option<blake3::Hash> {

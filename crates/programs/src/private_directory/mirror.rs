@@ -10,6 +10,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 use wallaby_contract::folder::{Entry, Listing, is_log};
 
 const COPIED_BYTES_MAX: u64 = 32 << 20;
@@ -19,7 +20,7 @@ const FOLDER_ENTRIES_MAX: usize = 500;
 const ENTRIES_MAX: usize = 5000;
 
 /// Fills the view around the files that it has, and adds to `copied` what is not the trial's own. A folder of data
-/// stands for its files there. Returns the other files that are linked.
+/// stands for its files there. Returns the files that are linked.
 pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listing> {
     let (project, root) = (plan.project, root(plan.view));
     link_parents(&root, project);
@@ -27,7 +28,7 @@ pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listin
         // The hook replaces only the links that are spelled without the dot.
         symlink(project.join(".").join(name), root.join(name))?;
     }
-    let (mut files, mut links) = (Vec::new(), Vec::new());
+    let (mut files, mut links, mut linked) = (Vec::new(), Vec::new(), Listing::default());
     let mut entries_left = ENTRIES_MAX;
     let mut folders = VecDeque::from([PathBuf::new()]);
     while let Some(folder) = folders.pop_front() {
@@ -46,10 +47,13 @@ pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listin
         fs::create_dir_all(root.join(&folder))?;
         let is_flat = entries.iter().all(|it| it.file_type().is_ok_and(|kind| kind.is_file()));
         if is_flat && !folder.is_empty() && entries.len() > FOLDER_ENTRIES_MAX.min(entries_left) {
-            let names = entries.iter().map(|it| folder.join(it.file_name()));
-            for name in names.filter(|it| !plan.hidden.contains(&*it.to_string_lossy())) {
-                // This fails if the trial has that file itself.
-                let _ = link(&project.join(&name), &root.join(&name));
+            for entry in &entries {
+                let name = folder.join(entry.file_name());
+                let text = name.display().to_string();
+                // Linking fails if the trial has that file itself.
+                if !plan.hidden.contains(&text) && link(&entry.path(), &root.join(&name)).is_ok() {
+                    linked.0.extend(entry.metadata().map(|it| (text, entry_of(&it))));
+                }
             }
             // An unchanged folder is not searched for the trial's own files, and an existing one may have some.
             if !exists {
@@ -90,7 +94,7 @@ pub(super) fn create(plan: &Plan<'_>, copied: &mut Listing) -> io::Result<Listin
         }
     }
     files.sort_by_key(|(_, entry)| entry.bytes);
-    let (mut total, mut linked) = (0, Listing::default());
+    let mut total = 0;
     for (name, entry) in files {
         total += entry.bytes;
         let copy =
@@ -113,13 +117,36 @@ fn link(original: &Path, target: &Path) -> io::Result<()> {
     fs::hard_link(original, target).or_else(|_| symlink(original, target))
 }
 
-/// One of the linked files that has been written to, as native code does without the hook's knowledge.
-pub(super) fn changed_link<'a>(project: &Path, linked: &'a Listing) -> Option<&'a String> {
-    let mut saves = linked.0.iter().filter(|(path, _)| !is_log(path));
-    let changed = saves.find(|(path, then)| {
-        project.join(path).metadata().is_ok_and(|now| entry_of(&now) != **then)
-    });
-    changed.map(|(path, _)| path)
+/// The linked files, as they were at the start.
+#[derive(Debug)]
+pub(super) struct Links {
+    files: Listing,
+    next_check: Instant,
+}
+
+impl Links {
+    pub(super) fn new(files: Listing) -> Self {
+        Self { files, next_check: Instant::now() }
+    }
+
+    pub(super) fn add(&mut self, files: Listing) {
+        self.files.0.extend(files.0);
+    }
+
+    /// One that has been written to, as native code does without the hook's knowledge. Unless this `is_last`,
+    /// checking takes little of the time.
+    pub(super) fn changed(&mut self, project: &Path, is_last: bool) -> Option<&String> {
+        let began = Instant::now();
+        if began < self.next_check && !is_last {
+            return None;
+        }
+        let mut saves = self.files.0.iter().filter(|(path, _)| !is_log(path));
+        let changed = saves.find(|(path, then)| {
+            project.join(path).metadata().is_ok_and(|now| entry_of(&now) != **then)
+        });
+        self.next_check = began + began.elapsed() * 20;
+        changed.map(|(path, _)| path)
+    }
 }
 
 /// Keeps the modification time, by which `make` and caches judge a file.
@@ -158,7 +185,7 @@ pub(super) fn publish_parents(root: &Path, project: &Path) {
     for (own, original) in parents(root, project) {
         for entry in entries(own, usize::MAX).into_iter().flatten() {
             if !entry.path().is_symlink() && !root.starts_with(entry.path()) {
-                link_tree(&entry.path(), &original.join(entry.file_name()));
+                let _ = link_tree(&entry.path(), &original.join(entry.file_name()));
             }
         }
     }
@@ -189,7 +216,7 @@ mod tests {
             &Plan { project: &project, view: &view, shared, hidden, has_mlflow: false },
             &mut copied,
         );
-        let linked = linked.unwrap();
+        let mut linked = Links::new(linked.unwrap());
         assert_eq!(Vec::from_iter(copied.0.keys()), ["images", "large", "out/checkpoint.json"]);
         assert_eq!(crate::listing::list(&path.join("images")).0.len(), FOLDER_ENTRIES_MAX + 1);
         assert!(!path.join("out/0").exists());
@@ -199,9 +226,11 @@ mod tests {
         fs::write(path.join("out/checkpoint.json"), "new").unwrap();
         assert_eq!(fs::read(project.join("out/checkpoint.json")).unwrap(), b"old");
 
-        assert_eq!(changed_link(&project, &linked), None);
-        fs::write(path.join("large"), "through the link").unwrap();
-        assert_eq!(changed_link(&project, &linked).unwrap(), "large");
+        assert_eq!(linked.changed(&project, true), None);
+        for name in ["large", "images/7"] {
+            fs::write(path.join(name), "through the link").unwrap();
+            assert_eq!(linked.changed(&project, true).unwrap(), name);
+        }
         write(&path.join("../data/rows"), b"rows").unwrap();
         publish_parents(&path, &project);
         assert_eq!(fs::read(project.join("../data/rows")).unwrap(), b"rows");

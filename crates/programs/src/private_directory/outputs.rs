@@ -68,10 +68,13 @@ impl Outputs {
     }
 
     /// Puts what the trial has written so far in the project. With its number, its process has ended.
-    pub(super) fn publish(&mut self, files: &OwnFiles, trial: Option<u32>) {
-        for store in TRACKERS.iter().filter(|it| !files.root.join(it).is_symlink()) {
-            link_tree(&files.root.join(store), &files.project.join(store));
-        }
+    ///
+    /// # Errors
+    /// A tracker's store has not arrived whole. The other outputs are among the trial's own files anyway.
+    pub(super) fn publish(&mut self, files: &OwnFiles, trial: Option<u32>) -> io::Result<()> {
+        let stores = TRACKERS.iter().filter(|it| !files.root.join(it).is_symlink());
+        let linked = stores.map(|it| link_tree(&files.root.join(it), &files.project.join(it)));
+        let linked = linked.fold(Ok(()), Result::and);
         let own = files.list();
         let is_named =
             |name: &str| trial.is_some_and(|it| has_uuid(name) || self.is_named_after(it, name));
@@ -92,8 +95,9 @@ impl Outputs {
                 self.record(&format!("/{trial}/{own}"));
             }
             let _ = target.parent().map(fs::create_dir_all);
-            link_tree(&files.root.join(path), &target);
+            let _ = link_tree(&files.root.join(path), &target);
         }
+        linked
     }
 
     fn record(&self, line: &str) {
@@ -124,27 +128,29 @@ fn has_uuid(name: &str) -> bool {
     digits.len() == 32 && digits[12] == b'4' && b"89ab".contains(&digits[16])
 }
 
-/// Adds a file or folder to `target`. With hard links, a log that grows does so in both places. The trial's result
-/// does not depend on it, so what cannot be written is left out.
-pub(super) fn link_tree(source: &Path, target: &Path) {
-    let Ok(about) = source.symlink_metadata() else { return };
+/// Adds a file or folder to `target`, as far as that is possible. With hard links, a log that grows does so in both
+/// places.
+pub(super) fn link_tree(source: &Path, target: &Path) -> io::Result<()> {
+    let Ok(about) = source.symlink_metadata() else { return Ok(()) };
     if about.is_dir() {
-        let _ = fs::create_dir_all(target);
-        for entry in fs::read_dir(source).into_iter().flatten().flatten() {
-            link_tree(&entry.path(), &target.join(entry.file_name()));
-        }
-    } else if !target.symlink_metadata().is_ok_and(|it| entry_of(&it) == entry_of(&about)) {
-        let next = wallaby_util::atomic_file::temporary_path(target);
-        let linked = match about.file_type() {
-            kind if kind.is_symlink() => fs::read_link(source).and_then(|it| symlink(it, &next)),
-            kind if kind.is_file() => {
-                fs::hard_link(source, &next).or_else(|_| mirror::copy(source, &next).map(drop))
-            }
-            _ => Err(io::ErrorKind::Unsupported.into()),
-        };
-        let _ = linked.and_then(|()| fs::rename(&next, target));
-        let _ = fs::remove_file(next);
+        fs::create_dir_all(target)?;
+        let entries = fs::read_dir(source).into_iter().flatten().flatten();
+        let linked = entries.map(|it| link_tree(&it.path(), &target.join(it.file_name())));
+        return linked.fold(Ok(()), Result::and);
     }
+    let is_there = target.symlink_metadata().is_ok_and(|it| entry_of(&it) == entry_of(&about));
+    if is_there || !about.is_file() && !about.is_symlink() {
+        return Ok(());
+    }
+    let next = wallaby_util::atomic_file::temporary_path(target);
+    let linked = match about.is_symlink() {
+        true => fs::read_link(source).and_then(|it| symlink(it, &next)),
+        false => fs::hard_link(source, &next).or_else(|_| mirror::copy(source, &next).map(drop)),
+    };
+    let linked = linked.and_then(|()| fs::rename(&next, target));
+    let _ = fs::remove_file(next);
+    // The program may have removed it meanwhile.
+    linked.or_else(|error| if source.symlink_metadata().is_ok() { Err(error) } else { Ok(()) })
 }
 
 #[cfg(test)]

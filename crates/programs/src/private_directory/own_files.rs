@@ -47,6 +47,9 @@ pub(crate) struct OwnFiles {
     pub(crate) seen_at: PathBuf,
     /// The files in `root` that the project has too. They become the trial's own if it changes them.
     pub(super) inherited: Listing,
+    /// Trackers' stores do not reach the user's project, so they are its own.
+    #[serde(default)]
+    pub(super) keeps_stores: bool,
 }
 
 /// A path need not be UTF-8.
@@ -85,7 +88,8 @@ impl OwnFiles {
         }
         let (root, project) = (root(view), project.to_owned());
         fs::create_dir_all(&root)?;
-        Ok(Self { view: view.to_owned(), root, seen_at: project.clone(), project, inherited })
+        let (view, seen_at) = (view.to_owned(), project.clone());
+        Ok(Self { view, root, seen_at, project, inherited, keeps_stores: false })
     }
 
     pub(super) fn write(&self) -> io::Result<()> {
@@ -115,8 +119,8 @@ impl OwnFiles {
     /// By their paths in the project.
     pub(crate) fn list(&self) -> Listing {
         list_where(&self.root, |path, about| {
-            let is_store =
-                TRACKERS.contains(&path) || path == MLFLOW_DATABASE && about.is_symlink();
+            let is_store = !self.keeps_stores && TRACKERS.contains(&path)
+                || path == MLFLOW_DATABASE && about.is_symlink();
             !is_store && !path.ends_with("__pycache__") && self.is_own(path, about)
         })
     }

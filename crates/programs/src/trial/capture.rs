@@ -7,11 +7,8 @@ use crate::{Error, Job};
 use rustix::process::Signal;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
-use wallaby_contract::folder::{
-    Attribution, CLOCK_TICK, CapturedEpoch, Listing, POLL, SaveWait, Scored,
-};
+use wallaby_contract::folder::{Attribution, CLOCK_TICK, CapturedReport, Listing, POLL, SaveWait};
 use wallaby_contract::{Ahead, DENSE_EPOCHS, Files, Header, Occasion, Outcome, Report, Source};
-use wallaby_core::ids::Digest;
 use wallaby_core::program::ProgramOutput;
 
 /// How long a program that has run ahead may take to close its save. The file may also be a log.
@@ -25,9 +22,7 @@ const EXIT_WAIT_MAX: Duration = Duration::from_secs(30);
 pub(super) struct AtReport {
     checkpoint: Checkpoint,
     listing: Listing,
-    scored: Scored,
-    /// The files may be those of a later report.
-    is_overtaken: bool,
+    report: CapturedReport,
     may_hide_report: bool,
     has_exited: bool,
 }
@@ -62,7 +57,12 @@ impl TrialProcess {
         let has_result = self.at_report.is_some() || process.status.is_some_and(|it| it.success());
         let is_setting_up = process.workspace.private.as_ref().is_some_and(|it| it.is_setting_up());
         let open = (has_result && is_setting_up).then(|| process.open_files(false));
-        process.workspace.private.as_mut().map_or(Ok(()), |it| it.settle(job, open.as_ref()))
+        let has_exited = process.status.is_some();
+        process
+            .workspace
+            .private
+            .as_mut()
+            .map_or(Ok(()), |it| it.settle(job, open.as_ref(), has_exited))
     }
 
     /// The trial's files.
@@ -100,6 +100,7 @@ impl TrialProcess {
         self.at_report = Some(AtReport::default());
         let is_printed = report.source != Source::Call && !report.is_recovered;
         let previous_files = self.listing.digest();
+        self.held_since = Some(SystemTime::now());
         let Captured { mut checkpoint, is_exact, is_late } = match is_printed {
             true => self.capture_printed(job, storage)?,
             false => {
@@ -120,8 +121,7 @@ impl TrialProcess {
             Some(time) => Some([time - Duration::from_secs(1), time]),
             None => self.reports.last_interval(),
         };
-        let number = self.stored_epochs + 1;
-        let scored = self.judge(&checkpoint, (number, interval), is_doubtful, is_printed);
+        let steps = self.steps.take(interval);
         let may_be_paused = self.may_be_paused(job);
         if is_printed && may_be_paused && job.has(|it| it.may_end) {
             self.await_exit(job, storage, &mut checkpoint)?;
@@ -134,8 +134,14 @@ impl TrialProcess {
         self.at_report = Some(AtReport {
             checkpoint,
             listing: self.listing.clone(),
-            scored,
-            is_overtaken: is_ahead,
+            report: CapturedReport {
+                interval,
+                hold: self.last_hold,
+                steps,
+                is_printed,
+                is_doubtful,
+                is_overtaken: is_ahead,
+            },
             may_hide_report: may_be_paused && (has_next || is_late && status.is_none()),
             has_exited,
         });
@@ -178,26 +184,6 @@ impl TrialProcess {
                 began.elapsed() > CLOSING_MAX || self.reports.queued() > DENSE_EPOCHS;
         }
         Ok(())
-    }
-
-    fn judge(
-        &mut self,
-        checkpoint: &Checkpoint,
-        (number, interval): (u32, Option<[SystemTime; 2]>),
-        is_doubtful: bool,
-        is_printed: bool,
-    ) -> Scored {
-        let epoch = CapturedEpoch {
-            number,
-            folder: &self.listing,
-            interval,
-            is_doubtful,
-            may_save_late: is_printed,
-        };
-        self.scoring.judge_epoch(&epoch, |path| match checkpoint.files.get(path)? {
-            Content::Memory(bytes) => Some(Digest::of(bytes)),
-            _ => None,
-        })
     }
 
     /// Leaves the process stopped.
@@ -254,6 +240,7 @@ impl TrialProcess {
 
     fn freeze(&mut self) -> Result<(), Error> {
         self.process.signal(Signal::STOP);
+        self.held_since = Some(SystemTime::now());
         self.read_output(Duration::ZERO).map(drop)
     }
 
@@ -393,15 +380,14 @@ impl TrialProcess {
         let at_report = self.at_report.take_if(|_| files == Files::Captured || header.has_ended);
         header.is_inexact |= at_report.as_ref().is_some_and(|it| it.checkpoint.header.is_inexact);
         if let Some(at) = at_report.as_ref().filter(|_| output.reported.is_some()) {
-            let is_overtaken = at.is_overtaken || output.is_unscored.is_some();
-            self.models.add_report(&at.listing, at.scored, is_overtaken);
+            let is_overtaken = at.report.is_overtaken || output.is_unscored.is_some();
+            self.models
+                .add_report(&at.listing, &CapturedReport { is_overtaken, ..at.report.clone() });
         }
-        let (checkpoint, scored) = match (files, at_report) {
+        let checkpoint = match (files, at_report) {
             (
                 Files::Captured,
-                Some(AtReport {
-                    mut checkpoint, listing, scored, may_hide_report, has_exited, ..
-                }),
+                Some(AtReport { mut checkpoint, listing, may_hide_report, has_exited, .. }),
             ) => {
                 output.has_exited = has_exited.then_some(true);
                 output.may_hide_report = may_hide_report.then_some(true);
@@ -410,7 +396,7 @@ impl TrialProcess {
                     self.models.add_later(&self.listing, false);
                 }
                 header.ahead = std::mem::take(&mut checkpoint.header.ahead);
-                (checkpoint, scored)
+                checkpoint
             }
             (_, Some(at_report)) => {
                 let mut checkpoint = self.capture_files(job)?;
@@ -421,33 +407,34 @@ impl TrialProcess {
                         &mut checkpoint,
                     );
                 }
-                (checkpoint, at_report.scored)
+                checkpoint
             }
             (_, None) => {
                 let checkpoint = self.capture_files(job)?;
-                let scored = if output.reported.is_some() {
-                    let epoch = (header.reports, self.reports.last_interval());
-                    let scored = self.judge(&checkpoint, epoch, false, false);
-                    self.models.add_report(&self.listing, Scored::default(), false);
-                    scored
-                } else {
-                    let completes = header.has_ended && self.models.add_later(&self.listing, true);
-                    let at_exit = completes.then(Scored::default).or_else(|| {
-                        self.scoring.judge_exit(&self.listing).filter(|_| header.has_ended)
-                    });
-                    output.completes_epoch = at_exit.map(|_| true);
-                    at_exit.unwrap_or_default()
-                };
-                (checkpoint, scored)
+                if output.reported.is_some() {
+                    let interval = self.reports.last_interval();
+                    let (steps, is_printed) =
+                        (self.steps.take(interval), !self.reports.uses_channel());
+                    let report =
+                        CapturedReport { interval, steps, is_printed, ..Default::default() };
+                    self.models.add_report(&self.listing, &report);
+                    self.models.add_later(&self.listing, header.has_ended);
+                } else if header.has_ended {
+                    let may_complete = self.models.may_complete(&self.listing);
+                    let completes = self.models.add_later(&self.listing, true) || may_complete;
+                    output.completes_epoch = completes.then_some(true);
+                }
+                checkpoint
             }
         };
-        output.is_unscored = output.is_unscored.or(scored.is_unscored.then_some(true));
-        output.has_late_save = (scored.has_late_save && output.reported.is_some()).then_some(true);
+        let has_final_best = header.has_ended && self.models.has_final_best();
+        let is_unscored = self.models.is_unscored() && !has_final_best;
+        output.is_unscored = output.is_unscored.or(is_unscored.then_some(true));
         output.has_saves = (fault.is_none() && self.listing.has_saves()).then_some(true);
         let models = &self.models;
         output.lacks_model = models.lacks_model.then_some(true);
         output.saves_models = models.saves_models.then_some(true);
-        output.has_final_best = (header.has_ended && models.has_final_best()).then_some(true);
+        output.has_final_best = has_final_best.then_some(true);
         output.has_previous_model = (models.is_late && output.reported.is_some()).then_some(true);
         output.failure = fault.map(|fault| Error::from(fault).into_failure(None));
         output.holds_slot = true;

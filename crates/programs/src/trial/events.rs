@@ -5,7 +5,7 @@ use crate::channel::{self, Note, ProgramMessage, Sender};
 use crate::{Error, Job, interrupted};
 use rustix::process::Signal;
 use std::os::fd::AsFd;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use wallaby_contract::folder::POLL;
 use wallaby_contract::{Ending, Event, Occasion, Report};
 
@@ -26,6 +26,8 @@ impl TrialProcess {
         storage: &dyn Storage,
     ) -> Result<Event, Error> {
         let mut last_active = Instant::now();
+        self.last_hold =
+            self.held_since.take().map(|it| [it, SystemTime::now()]).or(self.last_hold);
         self.review_preemption(job, storage);
         self.check_stop(job)?;
         if !self.reports.has_next() {

@@ -151,6 +151,8 @@ impl TrialProcess {
         let port = environment::free_port();
         let mut variables = environment::of_trial(job, &workspace, &lease);
         variables.insert("WALLABY_REPORT".into(), path.into());
+        let (steps, path) = super::steps::OptimizerSteps::new(&workspace)?;
+        variables.insert("WALLABY_STEP_TIMES".into(), path.into());
         variables.insert("WALLABY_EPOCH".into(), start.evaluations.to_string().into());
         if workspace.private.is_some() && !hosting.is_foreign {
             variables.extend(environment::own_temporary_folder(hosting, &workspace));
@@ -223,7 +225,9 @@ impl TrialProcess {
             last_unreported: started,
             keeps_file_open: false,
             may_save: None,
-            scoring: Default::default(),
+            held_since: None,
+            last_hold: None,
+            steps,
             detector: process.awaits_descendants.then(|| SaveDetector::new(started, &listing)),
             listing,
             preemption: super::Preemption::None,
