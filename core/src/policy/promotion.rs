@@ -199,13 +199,21 @@ impl Planner<'_> {
     fn leg(&self, paused: Option<TrialId>, until: Option<u32>) -> Leg {
         let seen = paused.map(|it| self.view.trials[it.0 as usize]);
         let (from, mark) = seen.map_or((0, 0), |it| (it.epoch, it.mark));
-        let trained = until.unwrap_or(self.view.length.epochs).saturating_sub(mark).max(1);
+        let trained = until.unwrap_or(self.view.length.epochs).saturating_sub(mark);
+        let trained = trained.max(if paused.is_none() { self.longest_first_report() } else { 1 });
         let epochs = trained.saturating_add(libm::round(self.ledger.start_cost(mark)) as u32);
         let width = u64::from(self.study.width().unwrap_or(1));
         let slack = ((width - 1) as f64 * SLACK * f64::from(self.view.length.epochs)) as u64;
         let due = self.clock + width * u64::from(epochs) + slack;
         let counter = self.view.axis.zip(until).map(|(axis, until)| axis.threshold(until));
         Leg { from, until, epochs, start: self.clock, due: Some(due), counter, gate: None }
+    }
+
+    /// In marks. A new trial cannot pause before its first report.
+    fn longest_first_report(&self) -> u32 {
+        let Some(axis) = self.view.axis else { return 1 };
+        let seen = self.study.trials.iter().zip(&self.view.trials).filter(|it| it.1.epoch > 0);
+        seen.map(|(trial, _)| axis.mark(trial, 1)).fold(1, u32::max)
     }
 
     /// Where a pause costs a restart, a trial that would be promoted at `rung` trains on to the one after it.

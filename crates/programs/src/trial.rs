@@ -189,6 +189,8 @@ pub(crate) struct TrialProcess {
     keeps_file_open: bool,
     /// Whether its code mentions the folder, once that is known.
     may_save: Option<bool>,
+    /// When it was last seen to have neither printed nor sent a report.
+    silent_at: Option<SystemTime>,
     /// Since when it has been blocked or stopped for a capture, and from when to when it was the time before.
     held_since: Option<SystemTime>,
     last_hold: Option<[SystemTime; 2]>,

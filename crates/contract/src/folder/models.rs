@@ -22,6 +22,8 @@ const EVALUATION_TOLERANCE: f64 = 0.2;
 pub struct CapturedReport {
     /// The times of the report before it, and of its own.
     pub interval: Option<[SystemTime; 2]>,
+    /// It was made after this, however late a busy machine has read it.
+    pub not_before: Option<SystemTime>,
     /// From when to when Wallaby has last kept the program from running.
     pub hold: Option<[SystemTime; 2]>,
     /// When the program's optimizers have taken a step since the report before.
@@ -179,14 +181,18 @@ impl ModelSaves {
         if self.evaluates && self.streak > earlier {
             return Owner::Report;
         }
+        let earliest = report.not_before.unwrap_or(now);
         let is_early = lag < (length / 10).max(DELAY_MAX.min(length / 4));
-        if self.is_waiting && is_early && report.running(oldest, now) > delay {
+        if self.is_waiting && is_early && report.running(oldest, earliest) > delay {
             return Owner::Previous;
         }
         // Only the first report came without a save, so each may belong to the report before.
         let may_lag = self.is_waiting && self.streak == earlier;
-        let delay = if may_lag { 2 * READ_DELAY + CLOCK_TICK + flush } else { delay };
-        if lead <= delay { Owner::Report } else { Owner::Unknown(lead) }
+        let is_with_report = match may_lag {
+            true => lead <= 2 * READ_DELAY + CLOCK_TICK + flush,
+            false => report.running(newest, earliest) <= delay,
+        };
+        if is_with_report { Owner::Report } else { Owner::Unknown(lead) }
     }
 
     /// Adds the files from after the last report. Returns whether they give it the model that it has lacked.

@@ -86,6 +86,15 @@ fn the_time_for_which_a_program_was_held_does_not_count() {
 }
 
 #[test]
+fn a_report_that_is_read_late_keeps_its_save() {
+    let mut saves = ModelSaves::default();
+    let (interval, not_before) = (Some([0.0, 3.0].map(at)), Some(at(0.9)));
+    let files = Program { saves: &[1.0], interval: 1.0, ..PROGRAM }.files(3.0);
+    saves.add_report(&files, &CapturedReport { interval, not_before, ..CapturedReport::default() });
+    assert!(!saves.lacks_model);
+}
+
+#[test]
 fn observed_steps_decide_whatever_the_times_suggest() {
     for (trains, saves, ranking) in [
         ([0.0, 0.15], &[0.2, 2.2][..], &[1, 3][..]),

@@ -136,6 +136,7 @@ impl TrialProcess {
             listing: self.listing.clone(),
             report: CapturedReport {
                 interval,
+                not_before: self.silent_at,
                 hold: self.last_hold,
                 steps,
                 is_printed,

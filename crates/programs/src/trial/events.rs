@@ -108,7 +108,11 @@ impl TrialProcess {
     /// Waits for output or a message. Returns whether the program was active.
     pub(super) fn listen(&mut self, job: &Job<'_>, timeout: Duration) -> Result<bool, Error> {
         let is_active = self.read_output(timeout)?;
+        let polled = SystemTime::now();
         let Some((message, sender)) = channel::receive(&self.listener)? else {
+            if !self.reports.has_next() {
+                self.silent_at = Some(polled);
+            }
             return Ok(is_active);
         };
         self.handle_message(job, message, sender).map(|()| true)

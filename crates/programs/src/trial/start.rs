@@ -225,6 +225,7 @@ impl TrialProcess {
             last_unreported: started,
             keeps_file_open: false,
             may_save: None,
+            silent_at: None,
             held_since: None,
             last_hold: None,
             steps,
