@@ -211,7 +211,7 @@ impl PrivateDirectory {
         all.extend(downloads.map(|it| ("WALLABY_DOWNLOADS".into(), it.path().into())));
         let real = match self.kind {
             Kind::Overlay(_) => self.project.has_back_door.then_some(Path::new(BACK_DOOR)),
-            Kind::Mirror(_) => Some(&*self.project.path).filter(|_| self.project.takes_outputs),
+            Kind::Mirror(_) => self.project.takes_outputs.then_some(&*self.project.path),
         };
         all.extend(
             real.map(|it| ("WALLABY_MLFLOW".into(), it.join(".").join(MLFLOW_DATABASE).into())),
