@@ -157,6 +157,12 @@ print("loss:", x)""",
         )
         self.assertEqual((served, self.kept()), (["/source/rows.csv"], {}))
 
+    def test_a_download_that_a_script_repeats_reaches_the_server(self):
+        address, served = self.serve()
+        fetch = f"urllib.request.urlretrieve('{address}/source/rows.csv', 'rows.csv')"
+        self.tune(f"{fetch}; {fetch}; print('loss:', x)", trials=1)
+        self.assertEqual(len(served), 2)
+
     def test_a_response_is_a_download_only_if_it_is_written_unchanged(self):
         address, served = self.serve()
         fetch = f"urllib.request.urlopen('{address}/source/rows.csv').read()"

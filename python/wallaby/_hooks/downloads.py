@@ -170,14 +170,18 @@ def _fetching(frame: FrameType | None) -> str | None:
 
 def _share_downloads(urllib: Any) -> None:
     do_open = urllib.AbstractHTTPHandler.do_open
+    requested: set[str] = set()
 
     def open_once(handler: Any, connection: Any, request: Any, **options: Any) -> Any:
         def fetch() -> Any:
             return do_open(handler, connection, request, **options)
 
         is_download = request.get_method() == "GET" and _fetching(sys._getframe()) == "d"
-        # The journal is removed at the first report.
-        return _once(request, fetch) if is_download and os.path.exists(os.environ["WALLABY_FETCHED"]) else fetch()
+        # The journal is removed at the first report. A repeated request may follow a corrupt response.
+        if not is_download or request.full_url in requested or not os.path.exists(os.environ["WALLABY_FETCHED"]):
+            return fetch()
+        requested.add(request.full_url)
+        return _once(request, fetch)
 
     urllib.AbstractHTTPHandler.do_open = open_once
 
