@@ -139,6 +139,22 @@ def test_a_save_between_two_steps_of_the_optimizer_belongs_to_no_report(user):
     assert user.column("objective") == [2], said
 
 
+@pytest.mark.parametrize(("keep", "score"), [("copy.deepcopy", 1), ("", 3)])
+def test_a_save_named_best_at_the_end_ranks_by_the_weights_that_it_has(user, keep, score):
+    user.write("train.py", f"""
+        import copy, torch, wallaby
+        model = torch.nn.Linear(1, 1)
+        optimizer = torch.optim.SGD(model.parameters(), lr=0.1)
+        for epoch, loss in enumerate([2, 1, 3], 1):
+            model(torch.ones(1)).backward(); optimizer.step()
+            if loss == 1: best = {keep}(model.state_dict())
+            wallaby.report(loss=loss, epoch=epoch)
+        torch.save({{"model": best}}, "best.pt")
+    """)  # fmt: skip
+    said = user.study({"command": f"{sys.executable} train.py"}, 1)
+    assert user.column("objective") == [score], said
+
+
 def test_two_episodes_may_end_at_one_step(user):
     lines = zip([40, 80, 80, 120, 160], [9, 50, 20, 30, 10])
     user.write("train.sh", "".join(f"echo global_step={at}, episodic_return=[{it}.]\n" for at, it in lines))

@@ -157,6 +157,20 @@ print("loss:", x)""",
         )
         self.assertEqual((served, self.kept()), (["/source/rows.csv"], {}))
 
+    def test_a_download_is_withdrawn_if_another_has_its_name(self):
+        address, _ = self.serve()
+        for name, number in (("a", 1), ("b", 2)):
+            self.write(f"../served/{name}/rows", str(number))
+        self.tune(
+            f"""
+from meeting import meet
+is_missing = not Path("rows").exists(); meet("checked")
+if is_missing: urllib.request.urlretrieve("{address}/" + " ab"[x] + "/rows", "rows")
+print("loss:", Path("rows").read_text())""",
+            trials=2,
+        )
+        self.assertFalse((self.project / "rows").exists())
+
     def test_a_download_that_a_script_repeats_reaches_the_server(self):
         address, served = self.serve()
         fetch = f"urllib.request.urlretrieve('{address}/source/rows.csv', 'rows.csv')"

@@ -2,8 +2,9 @@
 
 use super::{Listing, is_log};
 
-/// From this size on, a file counts as a model whatever its name is, unless another one has a model's name.
+/// While no file has a model's name, those count that have this size or the ending of a binary format.
 const UNNAMED_BYTES_MIN: u64 = 64 << 10;
+const BINARY_ENDINGS: [&str; 7] = [".npz", ".npy", ".zip", ".bin", ".pickle", ".tar", ".gz"];
 
 /// The endings of model files, and the words in their paths if they have another ending.
 const ENDINGS: [&str; 17] = [
@@ -83,7 +84,8 @@ pub(super) fn models(files: &Listing) -> Listing {
     match models.0.keys().any(|path| is_model(path)) {
         true => models.0.retain(|path, _| is_model(path)),
         false => models.0.retain(|path, it| {
-            it.bytes >= UNNAMED_BYTES_MIN && !is_log(path) && !is_ruled_out(path)
+            let is_binary = BINARY_ENDINGS.iter().any(|ending| path.ends_with(ending));
+            (is_binary || it.bytes >= UNNAMED_BYTES_MIN) && !is_log(path) && !is_ruled_out(path)
         }),
     }
     models

@@ -121,9 +121,11 @@ fn a_best_model_that_no_report_has_got_is_that_of_the_best() {
 }
 
 #[test]
-fn a_large_file_of_any_name_is_a_model_and_a_small_one_only_raises_doubt() {
-    let (ranking, end) = Program { file: ("net.npz", 1 << 20), saves: &[6.1], ..PROGRAM }.run();
-    assert_eq!((ranking, end.saves_models, end.is_unscored()), (vec![6], true, false));
+fn a_large_or_binary_file_of_any_name_is_a_model_and_another_only_raises_doubt() {
+    for file in [("net", 1 << 20), ("net.npz", 9)] {
+        let (ranking, end) = Program { file, saves: &[6.1], ..PROGRAM }.run();
+        assert_eq!((ranking, end.saves_models, end.is_unscored()), (vec![6], true, false));
+    }
     let (ranking, end) = Program { file: ("state", 9), saves: &[2.0], ..PROGRAM }.run();
     assert_eq!((ranking, end.saves_models, end.is_unscored()), (vec![], false, true));
 }

@@ -52,7 +52,7 @@ struct Evidence {
     entries: BTreeMap<String, Option<Agreement>>,
     /// When each shared entry was last copied to the project.
     shared: BTreeMap<String, Instant>,
-    /// Until then, new trials wait for a running one to confirm the first trial's entries.
+    /// Until then, new trials wait for the running ones to confirm the first trial's entries.
     awaited: Option<Instant>,
 }
 
@@ -234,11 +234,21 @@ impl Setup {
         let is_fetched = entries.values().all(|it| it.is_fetched || it.read.is_none());
         entries.retain(|top, entry| {
             let is_known = evidence.agrees(top, witness, || digest(&files.root, &entry.files));
-            is_known || is_fetched && entry.is_fetched
+            let has_differed = evidence.entries[top].is_none();
+            if has_differed
+                && contradicts_project(files, entry)
+                && evidence.shared.remove(top).is_some()
+            {
+                // Trials that started together have downloaded different things under this name.
+                let path = files.project.join(top);
+                let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
+            }
+            is_known || is_fetched && entry.is_fetched && !has_differed
         });
         let has_data = entries.values().any(|it| it.is_fetched || it.read.is_some());
-        evidence.awaited =
-            (is_first && !has_data).then(|| Instant::now() + self.began.elapsed() / 2);
+        if is_first {
+            evidence.awaited = Some(Instant::now() + self.began.elapsed() / 2);
+        }
         let mut copy = Command::new("sh");
         copy.args(["-c", COPY]).arg(&files.project).args(entries.keys()).current_dir(&files.root);
         account::run_as(copy.stdin(Stdio::null()).stderr(Stdio::null()), witness.hosting);
@@ -292,6 +302,13 @@ impl Evidence {
         // The hyperparameters of a define-by-run function are not known here.
         is_covered && !is_first && !hosting.is_dynamic()
     }
+}
+
+/// Whether the project has one of the entry's files with other bytes.
+fn contradicts_project(files: &OwnFiles, entry: &NewEntry) -> bool {
+    let mut common = entry.files.clone();
+    common.0.retain(|path, _| files.project.join(path).exists());
+    digest(&files.root, &common) != digest(&files.project, &common)
 }
 
 fn checksum(path: &Path) -> io::Result<u32> {

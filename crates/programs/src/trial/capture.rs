@@ -121,7 +121,11 @@ impl TrialProcess {
             Some(time) => Some([time - Duration::from_secs(1), time]),
             None => self.reports.last_interval(),
         };
-        let steps = self.steps.take(interval);
+        let mut steps = self.steps.take(interval);
+        // Such a report is read after the next epoch has begun.
+        if report.source == Source::File || self.reports.lags() {
+            steps.clear();
+        }
         let may_be_paused = self.may_be_paused(job);
         if is_printed && may_be_paused && job.has(|it| it.may_end) {
             self.await_exit(job, storage, &mut checkpoint)?;
@@ -428,7 +432,9 @@ impl TrialProcess {
                 checkpoint
             }
         };
-        let has_final_best = header.has_ended && self.models.has_final_best();
+        let has_final_best = header.has_ended
+            && self.models.has_final_best()
+            && !self.steps.has_saved_last_as_best();
         let is_unscored = self.models.is_unscored() && !has_final_best;
         output.is_unscored = output.is_unscored.or(is_unscored.then_some(true));
         output.has_saves = (fault.is_none() && self.listing.has_saves()).then_some(true);
