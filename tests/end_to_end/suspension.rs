@@ -178,6 +178,8 @@ fn no_trial_is_pruned_where_its_value_says_nothing() {
         // Untrained models differ by chance.
         ("print('step 0 loss:', 2 - rate / 1e3 * (int(rate * 1e3) % 7))", "'step', 100 * epoch"),
         ("print('epoch 0 loss: 2')", "'epoch', epoch"),
+        // A higher rate starts worse, and is better from then on.
+        ("print('epoch 0 loss:', 2 + rate)", "'epoch', epoch"),
     ] {
         let sandbox = project(first, &format!("print({counter}, 'loss:', loss)"));
         let study = run(&sandbox, &["--set", "budget.trainings=6"]);

@@ -24,9 +24,6 @@ const LEADERS_MAX: usize = 3;
 /// How many trials are compared to tell whether a rung ranks in reverse.
 const WITNESSES: RangeInclusive<usize> = 4..=32;
 
-/// Fewer trials cannot show that a rung predicts nothing.
-const NO_SIGNAL_WITNESSES: usize = 12;
-
 /// Trials with their costs, best first.
 pub(super) type Ranking = Vec<(TrialId, f64)>;
 
@@ -54,26 +51,17 @@ pub(super) fn is_reversed(rankings: &[Ranking]) -> bool {
     let Some(latest) = later.iter().rfind(|it| it.len() >= *WITNESSES.start()) else {
         return false;
     };
-    agreement(rung, latest, *WITNESSES.start()).is_some_and(|errors| errors < -2.0)
-}
-
-/// Whether many trials have passed a rung, and their order there says nothing about that at the next one.
-/// `rankings` are those of the rung and of all that follow.
-pub(super) fn predicts_nothing(rankings: &[Ranking]) -> bool {
-    let [rung, next, ..] = rankings else { return false };
-    agreement(rung, next, NO_SIGNAL_WITNESSES).is_some_and(|errors| errors < 1.0)
-}
-
-/// Kendall's tau between two rankings, in standard errors; `None` if they share fewer than `least` trials.
-fn agreement(rung: &Ranking, later: &Ranking, least: usize) -> Option<f64> {
     let costs = |(trial, later): &(TrialId, f64)| {
         Some((rung.iter().find(|(other, _)| other == trial)?.1, *later))
     };
-    let spread = later.iter().step_by(later.len().div_ceil(*WITNESSES.end()).max(1));
-    let pairs: Vec<_> = spread.filter_map(costs).collect();
+    let pairs: Vec<_> = latest.iter().filter_map(costs).take(*WITNESSES.end()).collect();
+    WITNESSES.contains(&pairs.len()) && agreement(&pairs) < -2.0
+}
+
+/// The rank correlation of the pairs, in standard errors.
+pub(super) fn agreement(pairs: &[(f64, f64)]) -> f64 {
     let n = pairs.len() as f64;
-    let error = libm::sqrt(2.0 * (2.0 * n + 5.0) / (9.0 * n * (n - 1.0)));
-    (pairs.len() >= least).then(|| kendall_tau(&pairs) / error)
+    kendall_tau(pairs) / libm::sqrt(2.0 * (2.0 * n + 5.0) / (9.0 * n * (n - 1.0)))
 }
 
 /// Kendall's tau-a: concordant minus discordant pairs, as a share of all pairs.

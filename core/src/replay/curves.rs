@@ -252,27 +252,6 @@ mod tests {
     }
 
     #[test]
-    fn a_rung_that_predicts_nothing_stops_pruning() {
-        let pruned = |first: fn(u32) -> u32| {
-            let curve = |row: u32| {
-                let loss = |epoch| if epoch == 1 { 1000 + first(row) } else { row };
-                (vec![f64::from(row)], (1..=3).map(loss).map(f64::from).collect())
-            };
-            let curves = Curves::new((0..500).map(curve).collect());
-            let policy = PolicyKind::Auto { min_epochs: 1, cohort: 64 };
-            let case = case(SamplerKind::Sobol, policy, 4);
-            let mut spec = Spec::new("curves", curves.space(case.sampler), 100, 3);
-            (spec.search.sampler, spec.search.policy, spec.search.inputs) =
-                (case.sampler, policy, case.inputs);
-            spec.derive_settings();
-            let study = curves.run(spec, 4, 1.0).2;
-            study.trials.iter().filter(|it| it.last_epoch().0 == 1).count()
-        };
-        let (predictive, reversed) = (pruned(|row| row), pruned(|row| 500 - row));
-        assert!(predictive > 50 && reversed == 0, "{predictive} and {reversed} were pruned");
-    }
-
-    #[test]
     fn adaptive_sampling_and_pruning_both_lower_regret() {
         let halving = PolicyKind::Halving { min_epochs: 1, eta: 3, cohort: 9 };
         let regret = |sampler, policy| -> f64 {

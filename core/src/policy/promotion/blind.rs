@@ -17,7 +17,10 @@ pub(super) fn is_blind(study: &Study, view: &View, mark: u32) -> bool {
     // Fronts are compared report by report.
     match has_front(study) {
         true => view.axis.is_some(),
-        false => is_tied(reached.filter_map(|it| Some(view.costs(study, it, mark)?.latest))),
+        false => {
+            is_tied(reached.filter_map(|it| Some(view.costs(study, it, mark)?.latest)))
+                || super::opening::predicts_nothing(study, view, mark)
+        }
     }
 }
 

@@ -6,12 +6,15 @@
 
 use super::{Planner, Step};
 use crate::ids::TrialId;
-use crate::policy::quotas::Ranking;
+use crate::policy::quotas::{Ranking, agreement};
 use crate::study::Study;
-use crate::study::view::{CURVE_EPOCHS_MIN, State};
+use crate::study::view::{CURVE_EPOCHS_MIN, State, View};
 
 /// In arrival order, this many trials without a curve decide. A single one may have given up early.
 const WITNESSES: usize = 3;
+
+/// Fewer trials cannot show that a rung predicts nothing.
+const NO_SIGNAL_WITNESSES: usize = 6;
 
 /// A smaller budget could not pay for restarting the winner among them.
 const TRAININGS_MIN: usize = 4;
@@ -31,6 +34,23 @@ fn trainings(study: &Study) -> usize {
 /// Whether the next trial starts before any result is due.
 pub(super) fn is_first_wave(study: &Study) -> bool {
     study.creation.spec.epochs().is_none() && study.legs.trials_len() < wave(study)
+}
+
+/// Whether the order of the opening's trials at a mark says nothing about that where they have paused. Later trials
+/// cannot show this: they are alike, and only the better ones get further.
+pub(super) fn predicts_nothing(study: &Study, view: &View, mark: u32) -> bool {
+    if study.creation.spec.epochs().is_some() {
+        return false;
+    }
+    let opened = study.trials.iter().zip(&view.trials).take(wave(study));
+    let opened = opened.filter(|(_, seen)| seen.epoch >= CURVE_EPOCHS_MIN);
+    let Some(later) = opened.clone().map(|(_, seen)| seen.mark).min().filter(|it| *it > mark)
+    else {
+        return false;
+    };
+    let cost = |trial, at| Some(view.costs(study, trial, at)?.latest);
+    let pairs: Vec<_> = opened.filter_map(|(it, _)| cost(it, mark).zip(cost(it, later))).collect();
+    pairs.len() >= NO_SIGNAL_WITNESSES && agreement(&pairs) < 1.0
 }
 
 /// The opening trains its trials past rungs without comparing them. This removes those from the later `rankings`

@@ -4,9 +4,7 @@ use super::blind::{has_front, is_blind};
 use super::{Planner, opening};
 use crate::ids::{Epoch, TrialId};
 use crate::policy::Auto;
-use crate::policy::quotas::{
-    END, Ranking, is_reversed, leader_quota, predicts_nothing, ranking, survivors_min,
-};
+use crate::policy::quotas::{END, Ranking, is_reversed, leader_quota, ranking, survivors_min};
 use crate::spec::Ranking as RankedBy;
 use crate::study::Study;
 use crate::study::view::{Seen, State, View};
@@ -19,7 +17,7 @@ struct Spacing {
     ratio: u32,
     /// The share that passes a rung which predicts well, after the first epoch and at the end of training.
     shares: (f64, f64),
-    /// While new trials are an alternative, a rung that predicts poorly promotes only this share.
+    /// While new trials are an alternative, even a rung that predicts nothing promotes only this share.
     share_max: f64,
 }
 
@@ -186,8 +184,7 @@ impl Rungs {
                         OVERBOOKING * quota as f64,
                         LEADER_OVERBOOKING * for_leaders as f64,
                     );
-            let places = match is_blind(study, view, epoch) || predicts_nothing(&rankings[level..])
-            {
+            let places = match is_blind(study, view, epoch) {
                 true => f64::INFINITY,
                 false => quota as f64 * if is_full { OPEN_SHARE } else { 1.0 },
             };
