@@ -155,6 +155,34 @@ def test_a_save_named_best_at_the_end_ranks_by_the_weights_that_it_has(user, kee
     assert user.column("objective") == [score], said
 
 
+def test_a_save_that_is_open_at_each_print_is_awaited(user):
+    user.write("train.py", """
+        import time
+        for epoch, loss in enumerate([9, 5, 2, 4], 1):
+            time.sleep(1)
+            file = open("model.pt", "w"); print(f"epoch {epoch} loss {loss}")
+            time.sleep(0.1); file.write(str(loss)); file.close()
+    """)  # fmt: skip
+    said = user.study({"command": f"{sys.executable} train.py"}, 1)
+    assert [(user.run_folder() / "best/files/model.pt").read_text(), *user.column("objective")] == ["2", 2], said
+
+
+def test_the_last_save_counts_although_the_program_runs_on(user):
+    user.write("train.py", """
+        import sys, time
+        for epoch in range(1, 6):
+            time.sleep(0.4)
+            open("model.pt", "w").write(str(epoch)); print(f"epoch {epoch} loss {1 / epoch - int(sys.argv[1])}")
+        time.sleep(1)
+    """)  # fmt: skip
+    said = user.study(
+        {"command": f"{sys.executable} train.py {{trial}} {{x}}"},
+        search={"space": {"x": {"low": 0.01, "high": 1.0}}},
+        budget={"trainings": 4},
+    )
+    assert (user.run_folder() / "best/files/model.pt").read_text() == "5", said
+
+
 def test_two_episodes_may_end_at_one_step(user):
     lines = zip([40, 80, 80, 120, 160], [9, 50, 20, 30, 10])
     user.write("train.sh", "".join(f"echo global_step={at}, episodic_return=[{it}.]\n" for at, it in lines))

@@ -288,6 +288,18 @@ print("loss:", x)""",
         self.assertEqual(store.execute("select x from runs").fetchall(), [(1,), (2,), (3,)])
         self.assertFalse((self.project / "saves").exists() or any("mlruns" in it for it in self.kept()))
 
+    def test_a_trial_that_starts_slowly_does_not_find_the_outputs_of_another(self):
+        self.tune(
+            """
+from meeting import meet
+third = Path(os.environ["MEETINGS"], "third")
+third.touch() if x == 3 else meet("started")
+while x == 2 and not third.exists(): time.sleep(0.01)
+os.makedirs("logs/version_0"); Path(f"logs/version_0/events.out.tfevents.{x}").touch()
+print("loss:", x)"""
+        )
+        self.assertEqual(len(os.listdir(self.project / "logs/version_0")), 3)
+
     def test_a_store_that_cannot_reach_the_project_is_kept_with_the_trial(self):
         def block():
             (self.root / "gate").read_text()

@@ -147,6 +147,8 @@ impl PrivateDirectory {
         let project = SharedProject::of(job, path);
         project.data_sets.await_verdict(job)?;
         let (view, hosting) = (workspace.view(), job.hosting);
+        let journal = workspace.append_file("fetched")?.1;
+        locked(&project.outputs).note_start(hosting.trial);
         let plan = project.plan(&view, hosting.trial);
         let create = || {
             let mut files = OwnFiles::take_over(&view, path)?;
@@ -161,9 +163,9 @@ impl PrivateDirectory {
             files.write().map(|()| (files, kind))
         };
         let (files, kind) = create().map_err(|error| {
+            locked(&project.outputs).note_started(hosting.trial, path);
             interrupted(format!("cannot create a private view of {}: {error}", path.display()))
         })?;
-        let journal = workspace.append_file("fetched")?.1;
         let setup = is_fresh.then(|| Setup::begin(&project, hosting, journal));
         Ok(Self { project, kind, files, trial: hosting.trial, setup, holder: None })
     }
@@ -245,6 +247,9 @@ impl PrivateDirectory {
         if let Some((open, setup)) = open.and_then(|it| Some((it, self.setup.take()?))) {
             setup.share(job, &mut self.files, open);
         }
+        if self.setup.is_none() {
+            locked(&self.project.outputs).note_started(self.trial, &self.project.path);
+        }
         if self.project.takes_outputs {
             self.files.keeps_stores |=
                 locked(&self.project.outputs).publish(&self.files, None).is_err();
@@ -261,6 +266,7 @@ impl PrivateDirectory {
 
 impl Drop for PrivateDirectory {
     fn drop(&mut self) {
+        locked(&self.project.outputs).note_started(self.trial, &self.project.path);
         if self.project.takes_outputs {
             // What fails here is in the last checkpoint.
             let _ = locked(&self.project.outputs).publish(&self.files, Some(self.trial));

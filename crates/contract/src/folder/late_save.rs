@@ -132,6 +132,8 @@ impl PrintHistory {
 
     /// Ends a wait. `is_at_rest` is false if the program has printed again, or is writing a save.
     pub fn attribute(&mut self, wait: &SaveWait, after: Listing, is_at_rest: bool) -> Attribution {
+        // A file that has been closed since is no log, even if it is open again at the next print.
+        self.open.retain(|path| !(is_at_rest && after.0.contains_key(path)));
         if after == wait.at_print || wait.has_saved && !is_at_rest || wait.is_next_epoch(&after) {
             self.saves_late.get_or_insert(false);
             let is_short = self.shortest_epoch.is_some_and(|it| it < wait.delay * EPOCH_PER_WAIT);

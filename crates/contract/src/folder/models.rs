@@ -203,7 +203,7 @@ impl ModelSaves {
         let has_own = is_new || is_only_result && !now.0.is_empty();
         let completes = self.lacks_model && has_own && !self.captured.0.is_empty();
         (self.seen, self.is_late) = (now, false);
-        self.is_scored |= is_new || has_own && self.reports == 1;
+        self.is_scored |= is_new;
         self.lacks_model &= !completes;
         completes
     }

@@ -11,6 +11,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use wallaby_core::workload::ProgramKind;
+use wallaby_util::scratch::{Naming, ScratchFolder};
 
 /// The folders in which MLflow, Weights & Biases, Aim, Comet, Neptune and SwanLab keep all runs.
 pub(super) const TRACKERS: [&str; 7] =
@@ -19,6 +20,8 @@ pub(super) const TRACKERS: [&str; 7] =
 /// A number beside one of these words counts something else than trials.
 const SERIES: [&str; 10] =
     ["epoch", "ep", "step", "iter", "checkpoint", "ckpt", "version", "fold", "rank", "seed"];
+
+const STAGED: &str = "project";
 
 #[derive(Debug, Default)]
 pub(super) struct Outputs {
@@ -31,6 +34,12 @@ pub(super) struct Outputs {
     command: String,
     /// Whether the program may know its trial's number.
     is_numbered: bool,
+    /// The trials that have not reported yet, and may still create their folders.
+    starting: BTreeSet<u32>,
+    /// Those of them whose views do not hide a new entry. Outputs wait in `staged` until they have reported.
+    exposed: BTreeSet<u32>,
+    staged: Option<ScratchFolder>,
+    scratch: Option<PathBuf>,
 }
 
 impl Outputs {
@@ -57,6 +66,8 @@ impl Outputs {
             is_numbered: command.is_empty() || command.contains("{trial}") || job.mentions(asks),
             list,
             command,
+            scratch: job.hosting.scratch.clone(),
+            ..Self::default()
         }
     }
 
@@ -65,6 +76,19 @@ impl Outputs {
         let is_input = |path: &String| self.command.contains(&format!("{path}/"));
         let own = self.numbered.iter().filter(|it| it.0 == trial && !is_input(&it.1));
         own.map(|it| &it.1).chain(&self.published).cloned().collect()
+    }
+
+    pub(super) fn note_start(&mut self, trial: u32) {
+        self.starting.insert(trial);
+    }
+
+    /// The trial has reported or ended.
+    pub(super) fn note_started(&mut self, trial: u32, project: &Path) {
+        self.starting.remove(&trial);
+        self.exposed.remove(&trial);
+        if let Some(staged) = self.staged.take_if(|_| self.exposed.is_empty()) {
+            let _ = link_tree(&staged.path().join(STAGED), project);
+        }
     }
 
     /// Puts what the trial has written so far in the project. With its number, its process has ended.
@@ -80,12 +104,16 @@ impl Outputs {
             |name: &str| trial.is_some_and(|it| has_uuid(name) || self.is_named_after(it, name));
         let is_output = |path: &&String| path.contains("tfevents") || path.split('/').any(is_named);
         for path in own.0.keys().filter(is_output).collect::<Vec<_>>() {
-            let target = files.project.join(path);
             let is_gone = |it: &&str| files.project.join(it).symlink_metadata().is_err();
             let is_hidden = prefixes(path).any(|it| self.published.contains(it));
             if let Some(entry) = prefixes(path).find(is_gone).filter(|_| !is_hidden) {
                 self.published.insert(entry.to_owned());
                 self.record(entry);
+                if self.staged.is_none() && !self.starting.is_empty() {
+                    self.exposed.clone_from(&self.starting);
+                    let new = |it: &PathBuf| ScratchFolder::new(it, Naming::Unfinished).ok();
+                    self.staged = self.scratch.as_ref().and_then(new);
+                }
             }
             if let Some(trial) = trial
                 && let Some(own) = prefixes(path)
@@ -94,6 +122,8 @@ impl Outputs {
             {
                 self.record(&format!("/{trial}/{own}"));
             }
+            let staged = self.staged.as_ref().map(|it| it.path().join(STAGED));
+            let target = staged.as_ref().unwrap_or(&files.project).join(path);
             let _ = target.parent().map(fs::create_dir_all);
             let _ = link_tree(&files.root.join(path), &target);
         }

@@ -5,6 +5,7 @@ use super::{Storage, TrialProcess, UnitResult};
 use crate::checkpoint::{Checkpoint, Content};
 use crate::{Error, Job};
 use rustix::process::Signal;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 use wallaby_contract::folder::{Attribution, CLOCK_TICK, CapturedReport, Listing, POLL, SaveWait};
@@ -22,6 +23,8 @@ const EXIT_WAIT_MAX: Duration = Duration::from_secs(30);
 pub(super) struct AtReport {
     checkpoint: Checkpoint,
     listing: Listing,
+    /// The files that are still being written. None of them is a model yet.
+    open: BTreeSet<String>,
     report: CapturedReport,
     may_hide_report: bool,
     has_exited: bool,
@@ -126,6 +129,7 @@ impl TrialProcess {
         if report.source == Source::File || self.reports.lags() {
             steps.clear();
         }
+        let (not_before, hold) = (self.silent_at, self.last_hold);
         let may_be_paused = self.may_be_paused(job);
         if is_printed && may_be_paused && job.has(|it| it.may_end) {
             self.await_exit(job, storage, &mut checkpoint)?;
@@ -135,13 +139,15 @@ impl TrialProcess {
         let has_next = is_printed && self.reports.has_next();
         let has_exited = may_be_paused && !has_next && status.is_some_and(|it| it.success());
         let has_exited = has_exited && self.add_final_files(job, &mut checkpoint)?;
+        let is_writable = self.process.status.is_none() && self.listing.has_saves();
         self.at_report = Some(AtReport {
             checkpoint,
+            open: if is_writable { self.process.open_files(false) } else { BTreeSet::new() },
             listing: self.listing.clone(),
             report: CapturedReport {
                 interval,
-                not_before: self.silent_at,
-                hold: self.last_hold,
+                not_before,
+                hold,
                 steps,
                 is_printed,
                 is_doubtful,
@@ -386,8 +392,10 @@ impl TrialProcess {
         header.is_inexact |= at_report.as_ref().is_some_and(|it| it.checkpoint.header.is_inexact);
         if let Some(at) = at_report.as_ref().filter(|_| output.reported.is_some()) {
             let is_overtaken = at.report.is_overtaken || output.is_unscored.is_some();
-            self.models
-                .add_report(&at.listing, &CapturedReport { is_overtaken, ..at.report.clone() });
+            self.models.add_report(
+                &at.listing.clone().without(&at.open),
+                &CapturedReport { is_overtaken, ..at.report.clone() },
+            );
         }
         let checkpoint = match (files, at_report) {
             (
