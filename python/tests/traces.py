@@ -27,6 +27,9 @@ import os, pathlib, signal, sys, time
 channel, report_steps, epoch_steps, rows = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), []
 folder, notes, stopping = pathlib.Path(os.environ["WALLABY_FOLDER"]), pathlib.Path("../notes"), []
 signal.signal(signal.SIGTERM, lambda *_: stopping.append(1))
+# An import between a save and its report would part the two.
+if channel == "report":
+    from wallaby import report as wallaby_report
 
 def wait_for(condition):
     deadline = time.monotonic() + 120
@@ -44,8 +47,7 @@ def save():
 
 def report(loss):
     if channel == "report":
-        import wallaby
-        wallaby.report(loss=loss, step=step)
+        wallaby_report(loss=loss, step=step)
     elif channel == "print":
         os.write(1, f"step {step}/24 | loss: {loss}\\n".encode())
     else:
