@@ -169,7 +169,17 @@ if is_missing: urllib.request.urlretrieve("{address}/" + " ab"[x] + "/rows", "ro
 print("loss:", Path("rows").read_text())""",
             trials=2,
         )
-        self.assertFalse((self.project / "rows").exists())
+        self.assertEqual([it.name.split("-")[0] for it in self.project.glob("rows*")], ["rows.withdrawn"])
+
+    def test_a_download_that_only_its_query_selects_is_not_shared(self):
+        address, served = self.serve()
+        self.tune(
+            f"""
+if not os.path.exists("rows"): urllib.request.urlretrieve("{address}/?set=" + " abc"[x], "rows")
+print("loss:", x)""",
+            **ONE_SLOT,
+        )
+        self.assertEqual(served, ["/?set=a", "/?set=b", "/?set=c"])
 
     def test_a_download_that_a_script_repeats_reaches_the_server(self):
         address, served = self.serve()

@@ -163,7 +163,7 @@ impl Setup {
         let written: BTreeSet<&str> =
             fetched.keys().filter_map(|it| it.rsplit('/').next()).collect();
         // A name that the code has computed, and that no file has, may stand for one of several downloads.
-        let is_stated = |name: &str| job.mentions(|text| text.contains(name));
+        let is_stated = |name: &str| !name.is_empty() && job.mentions(|text| text.contains(name));
         let is_chosen = lines().any(|(sign, path)| {
             sign == "p"
                 || sign == "u" && !written.contains(path) && !is_stated(path)
@@ -239,9 +239,7 @@ impl Setup {
                 && contradicts_project(files, entry)
                 && evidence.shared.remove(top).is_some()
             {
-                // Trials that started together have downloaded different things under this name.
-                let path = files.project.join(top);
-                let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
+                withdraw(witness.hosting, &files.project.join(top));
             }
             is_known || is_fetched && entry.is_fetched && !has_differed
         });
@@ -302,6 +300,15 @@ impl Evidence {
         // The hyperparameters of a define-by-run function are not known here.
         is_covered && !is_first && !hosting.is_dynamic()
     }
+}
+
+/// Trials that started together have downloaded different things under this name. It is renamed and not deleted,
+/// since others may have added files to it.
+fn withdraw(hosting: &Hosting, path: &Path) {
+    let mut rename = Command::new("sh");
+    rename.args(["-c", r#"mv "$0" "$0.withdrawn-$$""#]).arg(path);
+    account::run_as(rename.stdin(Stdio::null()).stderr(Stdio::null()), hosting);
+    let _ = rename.status();
 }
 
 /// Whether the project has one of the entry's files with other bytes.
